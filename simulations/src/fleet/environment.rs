@@ -21,6 +21,8 @@ use crate::operations::{Effect, Environment, ProcessEvent, Setup, Shared, Target
 use crate::places::{Outlook, Scene, SceneNode};
 
 impl Scene for World {
+    const HAS_CHECKPOINTS: bool = false;
+
     fn now(&self) -> u64 {
         self.now
     }
@@ -122,8 +124,6 @@ impl Scene for World {
 }
 
 impl Environment for World {
-    const HAS_CHECKPOINTS: bool = false;
-
     fn shared(&mut self) -> &mut Shared {
         &mut self.shared
     }

@@ -1,17 +1,19 @@
 //! The commands that operators, the rebalancer and the autoscaler give to a cluster's leader.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 
 use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorInput, RecoveredJournal};
 use codeco_placement::election::electorate::{Electorate, Voter};
 use codeco_placement::lead::{Lead, Preemption, Transfer};
 use codeco_placement::rebalance::evacuate;
 use codeco_protocol::demands::Priority;
-use codeco_protocol::ids::MemberId;
+use codeco_protocol::ids::{MemberId, ReplicaId};
 
 use crate::engine::invariant::Violation;
 use crate::operations::{Effect, Environment, Shared};
 use crate::oracles::StopCause;
+use crate::ranges::Moment;
 
 /// The number of copies in a random plan.
 const PLANNED_MOVES: usize = 4;
@@ -162,4 +164,20 @@ pub(crate) fn scale_ranges(world: &mut impl Environment) -> Result<(), Violation
         }
     }
     Ok(())
+}
+
+/// Checks the ranges of a leader that has just taken a step. Returns the replicas that it has parked.
+pub(crate) fn check_ranges(
+    world: &mut impl Environment,
+    host: usize,
+    is_cut_off: bool,
+) -> Result<Vec<ReplicaId>, Violation> {
+    let Some(mut ranges) = world.shared().setup.ranges.take() else { return Ok(Vec::new()) };
+    let (mut oracles, mut drawn) = (take(&mut world.shared().oracles), take(&mut world.shared().drawn));
+    let moment = Moment { now: world.now(), cluster: world.cluster_of(host), is_cut_off, oracles: &oracles };
+    let parked = ranges.check_lead(&moment, world.elector(host).and_then(Elector::elected_lead), &mut drawn);
+    parked.iter().flatten().for_each(|replica| oracles.budget.note_not_missed(replica));
+    let shared = world.shared();
+    (shared.setup.ranges, shared.oracles, shared.drawn) = (Some(ranges), oracles, drawn);
+    parked
 }

@@ -57,9 +57,6 @@ impl Shared {
 
 /// A world in which operations are carried out. The worlds differ in how a command reaches a core.
 pub(crate) trait Environment: Scene + Sized {
-    /// True if a `fence` copy that stops leaves a checkpoint.
-    const HAS_CHECKPOINTS: bool;
-
     fn shared(&mut self) -> &mut Shared;
     /// Returns the random numbers for the operation that is under way.
     fn rng(&mut self) -> &mut Rng;

@@ -81,9 +81,9 @@ impl Data {
         }
     }
 
-    fn check_start(
+    fn check_start<S: Scene>(
         &mut self,
-        evidence: &Evidence<'_, impl Scene>,
+        evidence: &Evidence<'_, S>,
         host: usize,
         copy: &Workload,
     ) -> Result<(), Violation> {
@@ -108,12 +108,12 @@ impl Data {
             }
         }
         let mut since = history.specs(replica.app).iter().filter(|(it, _)| *it >= last.spec.generation);
+        let has_checkpoint = S::HAS_CHECKPOINTS && last.spec.partition == PartitionPolicy::Fence;
         let may_leave = is_lost
             // A selector that excludes the node is its owner's word.
             || scene.service_of(replica).is_none_or(|service| !scene.is_selected(last_host, service))
             || since.any(|(_, spec)| spec.manifest_json.contains("leaveBehind"))
-            // In a drain, a copy that leaves a checkpoint moves on.
-            || (last.spec.partition == PartitionPolicy::Fence && history.was_drained(scene, last_host, &last));
+            || (has_checkpoint && history.was_node_drained(last_host, &last));
         check_unless(exemption, last_host == host || may_leave, Invariant::Data, || {
             format!("{replica} {} starts on node {host}, and its data is on node {last_host}", copy.token)
         })

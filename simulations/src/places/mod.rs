@@ -108,6 +108,9 @@ pub(crate) fn has_data(spec: &WorkloadSpec) -> bool {
 
 /// The truth about a simulated world.
 pub(crate) trait Scene {
+    /// True if a `fence` copy that stops leaves a checkpoint.
+    const HAS_CHECKPOINTS: bool;
+
     /// Returns the true time in microseconds.
     fn now(&self) -> u64;
     fn clock(&self, host: usize) -> BootTime;

@@ -11,7 +11,7 @@ use codeco_placement::ledger::{LedgerInput, LedgerOutput, LedgerRecord};
 use codeco_protocol::messages::ControlMessage;
 
 use crate::engine::invariant::Violation;
-use crate::operations::{Environment, ProcessEvent, processes};
+use crate::operations::{Environment, ProcessEvent, leaders, processes};
 use crate::oracles::{Observation, check_links, check_one_lead, check_promises, check_reservations};
 use crate::places::Scene;
 use crate::schedules::environment::FIRST_HOME;
@@ -225,7 +225,9 @@ impl World {
         out: Vec<ElectorOutput>,
     ) -> Result<(), Violation> {
         let (own_id, cluster) = (self.nodes[node].config.id, self.nodes[node].cluster);
-        self.check_ranges_of(node)?;
+        for parked in leaders::check_ranges(self, node, self.network.is_cut(node, self.home_machine()))? {
+            self.end_watch_of(cluster, &parked);
+        }
         if self.elector(node).is_some_and(|elector| elector.elected_lead().is_some()) {
             self.observe(Observation::LeadStep { host: node })?;
         }

@@ -28,6 +28,8 @@ pub(crate) const FIRST_HOME: usize = 0;
 pub(crate) const SECOND_HOME: usize = 1;
 
 impl Scene for World {
+    const HAS_CHECKPOINTS: bool = true;
+
     fn now(&self) -> u64 {
         self.now
     }
@@ -130,8 +132,6 @@ impl Scene for World {
 }
 
 impl Environment for World {
-    const HAS_CHECKPOINTS: bool = true;
-
     fn shared(&mut self) -> &mut Shared {
         &mut self.shared
     }

@@ -17,7 +17,7 @@ use super::super::machine::Machine;
 use super::super::world::{Core, Event, World};
 use super::StepExtent;
 use crate::engine::invariant::Violation;
-use crate::operations::Environment;
+use crate::operations::{Environment, leaders};
 use crate::oracles::{Observation, check_links, check_one_lead};
 use crate::places::Scene;
 
@@ -105,7 +105,11 @@ impl World {
         out: Vec<ElectorOutput>,
         is_plain_renewal: bool,
     ) -> Result<(), Violation> {
-        self.check_ranges_of(host)?;
+        leaders::check_ranges(
+            self,
+            host,
+            !(0..self.scenario.fleet.hubs).any(|hub| self.can_call(host, hub)),
+        )?;
         let is_leader = self.elector(host).is_some_and(|elector| elector.elected_lead().is_some());
         if is_leader && !is_plain_renewal {
             self.observe(Observation::LeadStep { host })?;

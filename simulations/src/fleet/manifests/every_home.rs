@@ -75,7 +75,7 @@ impl World {
         recipients.all.into_iter().map(machine_of).collect()
     }
 
-    fn can_call(&self, from: usize, to: usize) -> bool {
+    pub(crate) fn can_call(&self, from: usize, to: usize) -> bool {
         let link = self.awake(from).and_then(|process| process.links.get(&to));
         link.is_some_and(|link| self.has_link(to, from, link.id)) && self.net.passes(from, to)
     }

@@ -17,10 +17,7 @@
 mod every_home;
 mod learning;
 mod orders;
-
 mod routines;
-mod scaling;
-
 mod setting;
 
 pub(crate) use routines::Routines;

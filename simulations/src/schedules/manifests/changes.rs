@@ -12,6 +12,7 @@ use codeco_protocol::api::{
     CodecoApp, Each, Quantity as _, RolloutPhase, SOAK_DEFAULT, SiteState, WINDOW_LABEL, Wave, Window,
 };
 use codeco_protocol::ids::{AppUid, ReplicaId};
+use codeco_protocol::token::MandateId;
 use codeco_protocol::units::{Micros, WallTime};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
@@ -19,6 +20,7 @@ use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::sites::{CANARY, TIER_LABEL};
 use crate::generator::{Habit, Sight};
 use crate::operations::{Environment, Weather};
+use crate::oracles::Fate;
 use crate::places::{Place, Room, Scene, Spot};
 use crate::schedules::world::World;
 
@@ -65,7 +67,7 @@ impl World {
     }
 
     /// Takes a replica out of the watch of its service, because the load does not need it.
-    pub(super) fn end_watch_of(&mut self, cluster: usize, replica: &ReplicaId) {
+    pub(crate) fn end_watch_of(&mut self, cluster: usize, replica: &ReplicaId) {
         if let Some(watch) = self.history.watches.get_mut(&(replica.app, replica.service.clone())) {
             let spots = [Spot::Index(replica.index), Spot::Share(cluster, replica.index)];
             watch.serving.retain(|(spot, _)| !spots.contains(spot));
@@ -77,6 +79,18 @@ impl World {
         let Place { app, service, spot } = self.place_of(node, copy);
         if let Some(watch) = self.history.watches.get_mut(&(app, service)) {
             watch.serving.retain(|(other, _)| *other != spot);
+        }
+    }
+
+    /// A leader may wake a spare while its recall is on the way. That copy is not missed.
+    pub(super) fn note_recall_of_spare(&mut self, replica: &ReplicaId, mandate: MandateId) {
+        let entry =
+            self.app(replica.app).and_then(|app| app.replicas.get(&(replica.service.clone(), replica.index)));
+        if self.ranges().is_some_and(|it| it.was_ever_parked(replica, mandate))
+            && entry.is_some_and(|it| it.is_idle_spare())
+        {
+            self.shared.oracles.history.note_fates(replica, mandate, &[Fate::Unwanted]);
+            (0..self.clusters.len()).for_each(|cluster| self.end_watch_of(cluster, replica));
         }
     }
 
@@ -240,9 +254,12 @@ impl World {
 
     /// Checks that replicas which are added do not cancel a soak that users have been told of.
     pub(super) fn check_soak(&mut self) -> Result<(), Violation> {
-        let is_only_scaled =
-            self.shared.setup.weather == Weather::Calm && self.history.disturbed_at.is_none();
-        if self.setting.habit != Some(Habit::Growing) || !is_only_scaled {
+        // A copy that moves, for its source or for any other reason, must soak again.
+        let may_move = self.setting.sources.is_some() || self.history.disturbed_at.is_some();
+        if self.setting.habit != Some(Habit::Growing)
+            || self.shared.setup.weather != Weather::Calm
+            || may_move
+        {
             return Ok(());
         }
         let rollout = self.owned_apps().next().and_then(|(seat, uid, app)| {

@@ -13,7 +13,6 @@ mod pulls;
 mod residency;
 mod rollbacks;
 mod run_lists;
-mod scaling;
 
 mod setting;
 mod sources;
