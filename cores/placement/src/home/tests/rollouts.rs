@@ -223,6 +223,7 @@ fn rollout_that_loses_more_clusters_than_its_wave_holds_stops_and_names_them() {
     let mut fixture = after_first_wave();
     fixture.terms.remove(&EAST);
     fixture.feed_clusters();
+    fixture.advance(Micros::from_secs(30));
     assert_eq!(fixture.rollout().phase, RolloutPhase::Updating, "the west takes the place of the east");
     fixture.lose_contact_with_west();
     let RolloutView { phase, message, .. } = fixture.rollout();

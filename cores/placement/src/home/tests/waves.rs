@@ -75,6 +75,17 @@ fn rollout_stops_if_more_clusters_fail_than_max_failures_or_a_whole_wave_does() 
 }
 
 #[test]
+fn canary_that_is_briefly_unreachable_keeps_its_place_in_the_wave() {
+    let mut fleet = Fleet::running(3, per_cluster(1));
+    fleet.apply(staged(2, "waves: [1]"));
+    fleet.disconnect(0);
+    fleet.run(20);
+    assert_eq!(fleet.versions(), [2, 1, 1]);
+    fleet.run(12);
+    assert_eq!(fleet.versions(), [2, 2, 1]);
+}
+
+#[test]
 fn parked_replica_that_is_woken_does_not_restart_the_soak() {
     let mut fleet = Fleet::running(2, staged(1, "waves: [1]"));
     fleet.run(12);
@@ -143,7 +154,7 @@ fn clusters_that_a_change_does_not_affect_fill_no_wave() {
 
 #[test]
 fn soak_goes_on_while_only_a_minority_of_the_wave_is_unreachable() {
-    for (waves, wave, versions) in [("waves: [3]", 2, [2; 4]), ("waves: [2]", 1, [2, 2, 2, 1])] {
+    for (waves, wave, versions) in [("waves: [3]", 2, [2; 4]), ("waves: [2]", 1, [2, 2, 1, 1])] {
         let mut fleet = Fleet::running(4, per_cluster(1));
         fleet.apply(staged(2, waves));
         fleet.run(4);

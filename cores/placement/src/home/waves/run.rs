@@ -81,11 +81,9 @@ impl Run {
         !self.has_soaked && !self.has_soaked_before && Rule::LastWaveSoaks.is_enabled()
     }
 
-    /// Counts the sites that have the version or are getting it. A site that is off leaves its place to
-    /// another.
+    /// Counts the sites that have the version or are getting it. A site that is off does not count.
     fn reached(&self) -> usize {
-        use SiteState::{Failed, Unready, Updated, Updating};
-        [Failed, Unready, Updating, Updated].into_iter().map(|state| self.count(state)).sum()
+        self.sites.values().filter(|site| site.is_reached()).count()
     }
 
     /// Iterates over the sites that a wave may take. `sites` and `facts` have the same keys.
@@ -264,7 +262,8 @@ impl Run {
         };
         let size = wave.size(facts.len()).filter(|_| self.soaking_since.is_none()).unwrap_or(0);
         let is_last = self.wave + 1 == policy.waves.len();
-        let room = if is_last { facts.len() } else { size.saturating_sub(self.reached()) };
+        let taken = self.sites.values().filter(|site| site.takes_a_place()).count();
+        let room = if is_last { facts.len() } else { size.saturating_sub(taken) };
         let mut due: Vec<_> = (self.sites.iter_mut().zip(facts.values()))
             .filter(|((_, site), (survey, _))| site.state == SiteState::Due && survey.has_work())
             .map(|((cluster, site), (survey, group))| (cluster, site, survey, is_in_open_group(*group)))

@@ -15,6 +15,9 @@ use crate::lead::is_available;
 
 /// Time for which a reachable site that reports nothing holds up the others.
 const REPORT_WAIT_MAX: Micros = Micros::from_secs(30);
+/// Time for which an unreachable site keeps its place in a wave. A change of its leader must not bring the version to
+/// a further site.
+const PLACE_KEPT_FOR: Micros = Micros::from_secs(30);
 
 /// The replicas of a service at one site, counted by state.
 #[derive(Debug, Clone, Copy, Default)]
@@ -68,6 +71,8 @@ pub(super) struct Site {
     /// True if a broken copy here has stopped the rollout. Only a serving copy ends that: if draining or losing the
     /// broken one did, the rollout would go on to break the next cluster.
     pub(super) has_shown_failure: bool,
+    /// The time until which the site keeps its place in a wave, while it is off.
+    place_kept_until: Option<BootTime>,
     /// The start of the wait for the site, and the copies that were serving then.
     awaited: Option<(BootTime, u32)>,
     crash_loop: CrashLoopDetector,
@@ -81,6 +86,7 @@ impl Default for Site {
             was_admitted: false,
             serves_newest: false,
             has_shown_failure: false,
+            place_kept_until: None,
             awaited: None,
             crash_loop: CrashLoopDetector::default(),
         }
@@ -241,14 +247,32 @@ impl Site {
         self.has_shown_failure || self.crash_loop.is_relapsing()
     }
 
+    /// Returns `true` if the site has the version or is getting it.
+    pub(super) fn is_reached(&self) -> bool {
+        use SiteState::{Failed, Unready, Updated, Updating};
+        matches!(self.state, Failed | Unready | Updating | Updated)
+    }
+
+    /// Returns `true` if no other site may be admitted in this one's place.
+    pub(super) fn takes_a_place(&self) -> bool {
+        self.is_reached() || self.place_kept_until.is_some()
+    }
+
     /// Brings the site's state up to date.
     pub(super) fn observe(&mut self, now: BootTime, policy: &Policy, survey: &Survey) {
         // Copies that were crashing when they left will never reach the deadline.
         if self.crash_loop.is_relapsing() && survey.serving + survey.unready == 0 {
             *self = Self { was_admitted: self.was_admitted, ..Self::failed() };
         }
+        let was_reached = self.was_admitted && self.takes_a_place();
         self.state =
             if survey.is_reachable { self.judge(now, policy, survey) } else { self.judge_off(survey) };
+        if was_reached && matches!(self.state, SiteState::Off | SiteState::Unknown) {
+            self.place_kept_until.get_or_insert(now + PLACE_KEPT_FOR);
+            self.place_kept_until.take_if(|until| *until <= now);
+        } else {
+            self.place_kept_until = None;
+        }
         if !survey.is_reachable {
             self.awaited = None;
         }
