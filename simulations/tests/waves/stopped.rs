@@ -126,6 +126,32 @@ fn any_node_can_be_drained_while_all_good_copies_go_on() {
 }
 
 #[test]
+fn good_copy_beside_a_stalled_update_is_replaced_when_its_node_dies() {
+    let mut fleet = stalled(1, 3, "replicas: 1");
+    let node = (0..3).find(|node| fleet.images_on(0, *node) == ["v1"]).unwrap();
+    fleet.switch_node_off(0, node);
+    fleet.run_until(|fleet| (0..3).any(|other| other != node && fleet.images_on(0, other).contains(&"v1")));
+    fleet.apply("v2", "replicas: 1");
+    fleet.run_until(|fleet| count(fleet, "v2") == 1 && count(fleet, "hang") == 0);
+}
+
+#[test]
+fn drain_keeps_the_surplus_copy_that_serves_in_place_of_a_broken_one() {
+    for policy in ["autonomous", "fence"] {
+        for node in 0..3 {
+            let placement = |replicas| format!("replicas: {replicas}, partitionPolicy: {policy}");
+            let mut fleet = stalled(1, 3, &placement(2));
+            fleet.apply("hang", &placement(1));
+            fleet.run(10);
+            fleet.maintain(0, node, Draining);
+            fleet.run(60);
+            assert!(count(&fleet, "v1") >= 1, "{policy} on node {node}");
+            assert!(policy == "fence" || fleet.images_on(0, node).is_empty(), "node {node}");
+        }
+    }
+}
+
+#[test]
 fn cluster_with_good_copies_can_be_drained() {
     let mut fleet = stalled(2, 1, "replicas: 4");
     let good = 1 - fleet.touched("hang").first().unwrap();

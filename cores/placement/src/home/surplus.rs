@@ -12,6 +12,8 @@ use crate::rules::Rule;
 enum Cover {
     /// It serves, or has yet to be reported to a home that has just started.
     Serving,
+    /// It serves on a node or in a cluster that is being drained. The drain waits unless its leader can move it.
+    Leaving,
     /// It has an earlier version and is restarting, as after the loss of its node.
     Recovering,
 }
@@ -41,7 +43,7 @@ impl App {
 
 impl Home {
     fn as_cover(&self, app: &App, service: &ServiceSpec, held: &HomeMandate) -> Option<Cover> {
-        if held.rolling.is_some() || held.recalling || self.is_leaving(held) {
+        if held.rolling.is_some() || held.recalling {
             return None;
         }
         match held.phase {
@@ -49,9 +51,9 @@ impl Home {
             None | Some(RunPhase::Ready)
                 if app.last_good.contains_key(service.name.as_str()) || !app.is_updated(service, held) =>
             {
-                Some(Cover::Serving)
+                Some(if self.is_leaving(held) { Cover::Leaving } else { Cover::Serving })
             }
-            Some(RunPhase::Waiting | RunPhase::Starting)
+            Some(RunPhase::Waiting | RunPhase::Starting | RunPhase::Leaving)
                 if held.reported_generation() < Some(service.spec.generation) =>
             {
                 Some(Cover::Recovering)

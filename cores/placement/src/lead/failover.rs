@@ -76,6 +76,7 @@ impl Lead {
             member.lose(now, self.config.resend);
             member.may_hold_lease = true;
             out.push(LeadOutput::Note(LeadNote::NodeSilent(member.name.clone())));
+            self.note_lost_predecessors(node);
             self.abandon_copies_on(now, node, out);
         }
     }

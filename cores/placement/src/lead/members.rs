@@ -451,10 +451,11 @@ impl Lead {
                 self.record(LeadRecord::WaitedOut { node, term: self.term }, out);
             }
             let Some(member) = self.members.get_mut(&node) else { continue };
+            out.push(LeadOutput::Note(LeadNote::NodeLost(member.name.clone())));
             if !std::mem::take(&mut member.may_hold_lease) {
                 member.lose(now, self.config.resend);
+                self.note_lost_predecessors(node);
             }
-            out.push(LeadOutput::Note(LeadNote::NodeLost(member.name.clone())));
             self.abandon_copies_on(now, node, out);
         }
         let config = self.config.lease;

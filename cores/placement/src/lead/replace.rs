@@ -406,7 +406,7 @@ impl Lead {
     pub(super) fn leaving_status(&self, now: BootTime, replica: &ReplicaId) -> DrainOutlook {
         let Some(m) = self.mandates.get(replica) else { return DrainOutlook::NotDraining };
         let Some(p) = m.stage.placement() else { return DrainOutlook::NotDraining };
-        if self.does_update_hold_up_drain(replica, m) {
+        if self.does_update_hold_up_drain(replica, m) || m.lacks_serving_predecessor() {
             return DrainOutlook::MovableInCluster;
         }
         let (must_leave, outdated) = (self.must_leave_node(replica), m.is_outdated());
@@ -442,6 +442,16 @@ impl Lead {
         !is_available(m.placed.run)
             && m.change.outgoing.as_ref().is_none_or(|old| old.generation < m.placed.generation)
             && self.owed.iter().any(|(node, copies)| copies.contains_key(replica) && is_draining(node))
+    }
+
+    /// Notes the replacements whose predecessors were on a node that has just been lost.
+    pub(super) fn note_lost_predecessors(&mut self, node: NodeId) {
+        for replica in self.owed.get(&node).into_iter().flat_map(|copies| copies.keys()) {
+            if let Some(m) = self.mandates.get_mut(replica) {
+                let successor = m.stage.placement().filter(|copy| copy.node != node);
+                m.change.lost_predecessor_of = successor.map(|copy| copy.token);
+            }
+        }
     }
 
     /// Returns `true` while a live node has yet to report, as in a takeover. Unknown room is no lack of room, for which
@@ -639,6 +649,13 @@ impl Mandate {
         let node = self.stage.placement().map(|p| p.node);
         let leaves_regardless = self.placed.run == RunPhase::Leaving || self.change.preempt_until.is_some();
         leaves_regardless || node.is_some_and(|node| draining.contains(&node))
+    }
+
+    /// Returns `true` if the copy is not ready, and the one that served in its place is lost. The home hears of this as
+    /// of a drain, and then restores the last good version if the update has failed.
+    pub(super) fn lacks_serving_predecessor(&self) -> bool {
+        let is_successor = |copy: Placement| self.change.lost_predecessor_of == Some(copy.token);
+        !is_available(self.placed.run) && self.stage.placement().is_some_and(is_successor)
     }
 
     /// Returns `true` if the home's last report no longer describes this replica.

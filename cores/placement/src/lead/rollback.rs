@@ -65,7 +65,7 @@ impl Lead {
         offer
     }
 
-    /// Abandons an update that holds up a drain, if the home offers an earlier version in place of the unready copy.
+    /// Abandons an update that holds up a drain or a failover, if the home offers an earlier version in place of the unready copy.
     pub(super) fn abandon_update(&mut self, now: BootTime, offer: &Offer, out: &mut Vec<LeadOutput>) {
         let Some(m) = self.mandates.get(&offer.replica) else { return };
         let Stage::Held(copy) = m.stage else { return };
@@ -84,7 +84,7 @@ impl Lead {
         }
         self.restore_spec(now, offer, out);
         if let Some(m) = self.mandates.get_mut(&offer.replica) {
-            m.search.cause = Cause::Drained;
+            m.search.cause = if m.lacks_serving_predecessor() { Cause::NodeLost } else { Cause::Drained };
             m.stage.close();
             m.placed.next_send = now;
         }
