@@ -312,7 +312,8 @@ impl Home {
         let original_stays = match service.on_reconnect {
             _ if is_replacement_silent => true,
             _ if blocks_repair(original) => false,
-            _ if blocks_repair(replacement) && self.is_serving(original) => true,
+            // Waiting for a broken replacement would keep both, and its update could not go to the original's cluster.
+            _ if replacement.is_broken(&service.spec) && self.is_serving(original) => true,
             _ if is_original_spent => false,
             _ if self.drained.contains(&original.cluster) => false,
             _ if original.is_parked() != replacement.is_parked() => replacement.is_parked(),

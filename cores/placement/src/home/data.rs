@@ -130,7 +130,9 @@ impl App {
     pub(super) fn overlooks_data(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
         let held = self.replica(&replica.service, replica.index).and_then(|entry| entry.mandate.as_ref());
         let running = held.filter(|held| held.id == mandate).and_then(HomeMandate::reported_generation);
-        let since = self.data_since.get(&replica.service);
+        // A home that has restarted knows only that the present version has them.
+        let present = self.service(&replica.service).filter(|service| service.spec.local_data().is_some());
+        let since = self.data_since.get(&replica.service).or(present.map(|service| &service.spec.generation));
         since.is_none_or(|since| running.is_some_and(|running| running < *since))
     }
 

@@ -440,7 +440,8 @@ impl Home {
             return;
         }
         let recalled = held.recalling;
-        let generation = held.reported_generation().max(held.rolling.map(|pick| pick.generation));
+        let picked_for = held.rolling.map(|pick| pick.generation);
+        let generation = held.reported_generation().max(picked_for);
         if recalled && held.node().is_some() {
             self.note_recalled_copy(replica, cluster);
         }
@@ -467,6 +468,10 @@ impl Home {
                 }
                 entry.declined.insert(cluster.clone(), (paused_until, reason));
                 entry.declined_generation = generation;
+                // A pinned replica that is missing does not count as unavailable, so it must keep its slot.
+                if entry.pin.is_some() {
+                    entry.declined_update = entry.declined_update.max(picked_for);
+                }
             }
         }
     }

@@ -256,6 +256,8 @@ pub struct HomeReplica {
     source_move: Option<Box<following::SourceMove>>,
     /// The generation for whose sake the replica last left a cluster.
     moves_for_update: Option<u64>,
+    /// The generation of the update during which a cluster last gave the replica back.
+    declined_update: Option<u64>,
     /// The last generation under which the replica finished.
     finished: Option<u64>,
     /// The last generation under which the replica, a job without a schedule, failed for good.

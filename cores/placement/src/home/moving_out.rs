@@ -126,15 +126,15 @@ impl Home {
 }
 
 impl HomeReplica {
-    /// Returns `true` from the end of the assignment that an update has picked until the new copy starts in another
-    /// cluster. No pick holds the replica's slot in that time.
+    /// Returns `true` from the end of the assignment that an update has picked until its next copy starts.
+    /// No pick holds the replica's slot in that time.
     pub(super) fn is_between_clusters_for_update(&self, service: &ServiceSpec) -> bool {
         let has_yet_to_start = |held: &HomeMandate| {
             held.rolling.is_none()
                 && !held.readiness.has_served()
                 && matches!(held.phase, None | Some(RunPhase::Waiting))
         };
-        self.moves_for_update == Some(service.spec.generation)
+        [self.moves_for_update, self.declined_update].contains(&Some(service.spec.generation))
             && !service.spec.is_job()
             && !self.is_idle_spare()
             && self.mandate.as_ref().is_none_or(has_yet_to_start)

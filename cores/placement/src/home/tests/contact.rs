@@ -522,11 +522,12 @@ fn copy_is_recalled_only_once_the_one_that_stays_serves_or_both_have_failed() {
 }
 
 #[test]
-fn stuck_copy_gives_way_against_the_reconnect_policy_only_if_it_blocks_a_change_to_fence() {
+fn stuck_copy_gives_way_against_the_reconnect_policy_if_it_is_the_replacement_or_blocks_a_change_to_fence() {
     use OnReconnect::{KeepNewest, KeepOriginal};
     for (rule, stuck) in [(KeepOriginal, (EAST, MandateId(1))), (KeepNewest, (WEST, MandateId(2)))] {
+        let if_autonomous = if rule == KeepNewest { vec![stuck] } else { vec![] };
         for (policy, expected) in
-            [(PartitionPolicy::Fence, vec![stuck]), (PartitionPolicy::Autonomous, vec![])]
+            [(PartitionPolicy::Fence, vec![stuck]), (PartitionPolicy::Autonomous, if_autonomous)]
         {
             let mut fixture = replaced(rule);
             fixture.apply(spec(policy, rule));

@@ -110,6 +110,15 @@ fn replica_that_its_cluster_gives_back_starts_elsewhere_with_an_event() {
 }
 
 #[test]
+fn restarted_home_also_lets_a_replica_go_that_its_cluster_gives_back() {
+    let mut fixture = Fixture::from_journal(Fixture::with_data(DataPolicy::Stay).home.snapshot());
+    fixture.report_accepted(EAST, 0, 1);
+    let asked = fixture.return_mandate(EAST, 0);
+    fixture.bid_for_a_while(asked);
+    assert_eq!(fixture.holder(0), WEST);
+}
+
+#[test]
 fn replica_that_was_scaled_away_returns_to_the_cluster_of_its_data() {
     let mut fixture = Fixture::with_data(DataPolicy::Stay);
     fixture.apply(with_claim(0, DataPolicy::Stay));

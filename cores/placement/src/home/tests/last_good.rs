@@ -2,7 +2,7 @@
 
 use codeco_protocol::api::RolloutPhase;
 
-use super::simulated_fleet::{Fleet, manifest};
+use super::simulated_fleet::{Fleet, manifest, per_cluster};
 use super::*;
 
 fn with_bad_version(clusters: usize, placement: &str) -> Fleet {
@@ -188,4 +188,29 @@ fn replica_that_was_declined_in_the_last_good_version_does_not_get_the_failed_on
     fleet.decline(0, 1);
     fleet.run(40);
     assert_eq!(fleet.versions(), [2, 1]);
+}
+
+#[test]
+fn cluster_that_has_lost_its_replica_to_an_update_holds_up_the_next() {
+    let mut fleet = Fleet::running(2, per_cluster(1));
+    fleet.full = vec![0];
+    fleet.apply(per_cluster(2));
+    fleet.decline(0, 0);
+    fleet.run(20);
+    assert_eq!(fleet.versions(), [1]);
+}
+
+#[test]
+fn serving_original_is_kept_over_a_newer_replacement_that_is_broken() {
+    let placement = "replicas: 1, lostAfter: 5s, onReconnect: keepNewest";
+    let mut fleet = Fleet::running(2, manifest(1, placement));
+    fleet.set_phase(1, 1, RunPhase::Starting);
+    fleet.disconnect(0);
+    fleet.run(120);
+    assert_eq!(fleet.versions(), [1, 1]);
+    fleet.clusters[0].reachable = true;
+    fleet.feed(HomeInput::Clusters(fleet.clusters.clone()));
+    fleet.run(30);
+    let entry = fleet.app().replica(&replica(0).service, 0).unwrap();
+    assert_eq!((&entry.mandate.as_ref().unwrap().cluster, entry.lost.len()), (&fleet.clusters[0].name, 0));
 }
