@@ -144,6 +144,7 @@ fn crash(world: &mut impl Environment, host: usize, id: u64) -> Result<(), Viola
     process.state = State::Running;
     let copy = process.workload.clone();
     world.note_crash(host, &copy);
+    world.shared().setup.crashed.insert(copy.replica.app);
     world.shared().drawn.count_sight(Sight::ServerCrashed);
     world.schedule(500_000..2_000_000, host, ProcessEvent::Ready(id));
     report(world, host, copy, RuntimeFact::Starting)

@@ -2,7 +2,7 @@
 
 use codeco_placement::home::{App, AppSpec, Binding, Home};
 use codeco_placement::spec::app_spec;
-use codeco_protocol::api::CodecoApp;
+use codeco_protocol::api::{CodecoApp, RolloutPhase};
 use codeco_protocol::ids::{AppUid, ServiceName};
 use codeco_protocol::units::BootTime;
 
@@ -229,8 +229,19 @@ pub(crate) fn take_over(world: &mut impl Environment, home: usize, app: App) -> 
     Ok(Effect::Given)
 }
 
-/// Takes bad versions and misspelt selectors back, as their users do in the end.
+/// Takes bad versions and misspelt selectors back, and retries a rollout that flapping has stopped, as users do in the end.
 pub(crate) fn fix_mistakes(world: &mut impl Environment) -> Result<(), Violation> {
+    let is_stopped = |(home, uid, app): &(usize, AppUid, &App)| {
+        let mut rollouts =
+            app.spec.services.iter().filter_map(|it| world.home_at(*home)?.progress(*uid, &it.name).rollout);
+        world.setup().crashed.contains(uid) && rollouts.any(|it| it.phase == RolloutPhase::Stopped)
+    };
+    let stopped =
+        world.owned_apps().filter(|_| world.setup().generator.flaps).find(is_stopped).map(Target::of);
+    if let Some(target) = stopped.filter(|target| world.is_home_idle(target.home)) {
+        world.shared().setup.crashed.remove(&target.uid);
+        restart(world, &target)?;
+    }
     let mistaken = world.owned_apps().filter(|(home, _, app)| {
         !app.deleting && world.is_home_idle(*home) && app.spec.services.iter().any(generator::is_mistaken)
     });

@@ -54,6 +54,8 @@ pub(crate) struct Setup {
     pub(super) impositions: BTreeMap<usize, (u64, Term)>,
     /// `None` unless the run scales.
     pub(crate) ranges: Option<Ranges>,
+    /// The applications of which a server has crashed since their last restart by a user.
+    pub(super) crashed: BTreeSet<AppUid>,
     /// The nodes that have the volume claim.
     pub(crate) claims: BTreeSet<usize>,
     pub(crate) rules: Option<Arc<FleetRules>>,
