@@ -89,7 +89,9 @@ impl BadVersion {
             .filter(|(_, it)| it.serves(&it.workload.replica))
             .map(|(_, it)| &it.workload.replica)
             .collect();
-        let is_scaled_away = stopped.replica.index >= service.replicas && serving.contains(&stopped.replica);
+        let own = self.copies(scene).filter(|(_, it)| it.serves(&stopped.replica));
+        let is_last_copy = own.map(|(_, it)| it.workload.token).eq([stopped.token]);
+        let is_scaled_away = stopped.replica.index >= service.replicas && is_last_copy;
         let is_needed = serving.len() <= service.replicas as usize
             && !self.broken_replicas(scene, service.replicas).is_empty();
         check(!(is_scaled_away && is_needed), Invariant::Contained, || {

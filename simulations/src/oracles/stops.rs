@@ -10,9 +10,10 @@ use codeco_protocol::workload::Workload;
 
 use crate::engine::exemption::Exemption;
 use crate::engine::invariant::{Invariant, Violation, check, check_unless};
+use crate::generator::is_broken;
 use crate::oracles::history::lacks_home;
 use crate::oracles::{Evidence, Fate, Observation, StopCause};
-use crate::places::Scene;
+use crate::places::{Room, Scene};
 
 #[derive(Debug, Default)]
 pub(super) struct Stops {
@@ -78,15 +79,18 @@ fn check_order(
         // A leader that had no copy has taken the newest version without a permission.
         || (history.is_given_up(host, copy)
             && mandate.is_some_and(|it| it.spec.generation > copy.spec.generation));
-    // A copy that is not ready keeps its predecessor on a drained node.
-    let holds_up_drain = !process.serves(replica)
-        && processes()
-            .any(|(host, it)| it.workload.token < token && history.was_node_drained(host, &it.workload));
+    // An update that is not ready is abandoned if its predecessor's node is drained or lost.
+    let holds_up_drain = processes()
+        .any(|(host, it)| it.workload.token < token && history.was_node_drained(host, &it.workload));
+    let is_out = |other| history.is_given_up(other, copy) || history.was_node_drained(other, copy);
+    let holds_up_failover = scene.neighbours(host).any(is_out);
+    let is_abandoned =
+        !process.serves(replica) && (holds_up_drain || (holds_up_failover && is_broken(&copy.spec)));
     let causes =
         [StopCause::Preempted, StopCause::SourceLost, StopCause::HomeUnreachable, StopCause::Returned];
     let has_reason = is_replaced
         || is_decided_by_home
-        || holds_up_drain
+        || is_abandoned
         || history.was_node_drained(host, copy)
         || causes.into_iter().any(|cause| history.has_cause(replica, token, cause))
         || scene
