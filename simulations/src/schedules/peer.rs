@@ -10,6 +10,7 @@ use codeco_placement::home::{
 use codeco_protocol::ids::{AppUid, MemberId};
 
 use crate::engine::invariant::Violation;
+use crate::operations::Environment;
 use crate::oracles::Restore;
 use crate::places::Scene;
 use crate::schedules::chores::Chore;
@@ -58,11 +59,7 @@ impl World {
     }
 
     pub(crate) fn feed_peer(&mut self, input: HomeInput) -> Result<(), Violation> {
-        let (now, mut out) = (self.clock(self.home_machine()), Vec::new());
-        let Some(PeerHome { id, home, .. }) = &mut self.peer else { return Ok(()) };
-        let id = *id;
-        home.handle(now, input, &mut out);
-        self.execute_peer_outputs(id, out)
+        self.command_home(SECOND_HOME, |home, now, out| home.handle(now, input, out)).map(drop)
     }
 
     pub(crate) fn execute_peer_outputs(

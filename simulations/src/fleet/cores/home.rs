@@ -174,11 +174,8 @@ impl World {
             HomeRecord::Mandated { replica, cluster, .. } if self.draws_manifests() => {
                 self.check_mandate(host, replica, cluster)?;
             }
-            HomeRecord::HandedBack { replica, mandate } => {
-                self.counts.handed_back += 1;
-                self.machines[host].offered.remove(&(replica.clone(), *mandate));
-            }
-            HomeRecord::WrittenOff { replica, mandate, .. } => {
+            HomeRecord::HandedBack { replica, mandate } | HomeRecord::WrittenOff { replica, mandate, .. } => {
+                self.counts.handed_back += u64::from(matches!(record, HomeRecord::HandedBack { .. }));
                 self.machines[host].offered.remove(&(replica.clone(), *mandate));
             }
             HomeRecord::Recalling { .. } => self.counts.recalls += 1,
