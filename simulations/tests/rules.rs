@@ -71,7 +71,7 @@ fn second_home_runs_twice_unless_leads_compare_names() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn second_home_stays_forever_unless_the_later_home_yields() {
-    assert_rule_is_needed(Rule::LaterHomeGivesWay, Chore::SecondHome, Invariant::Converges, 7);
+    assert_rule_is_needed(Rule::LaterHomeGivesWay, Chore::SecondHome, Invariant::Converges, 23);
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn new_rules_stop_pinned_copies_unless_their_labels_are_spared() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn cordon_blocks_a_rollout_unless_it_takes_no_slot() {
-    assert_manifests_need(Rule::CordonTakesNoSlot, Invariant::Converges, 601);
+    assert_manifests_need(Rule::CordonTakesNoSlot, Invariant::Converges, 1_276);
 }
 
 #[test]
@@ -224,13 +224,13 @@ fn replica_leaves_its_data_unless_that_holds_its_node() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn replica_leaves_its_data_unless_that_holds_its_cluster() {
-    assert_manifests_need(Rule::DataHoldsItsCluster, Invariant::Data, 208);
+    assert_manifests_need(Rule::DataHoldsItsCluster, Invariant::Data, 223);
 }
 
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn replica_never_reaches_its_claim_unless_declining_clusters_rank_last() {
-    assert_manifests_need(Rule::DecliningClusterRanksLast, Invariant::Converges, 1_538);
+    assert_manifests_need(Rule::DecliningClusterRanksLast, Invariant::Converges, 1_168);
 }
 
 #[test]
@@ -348,7 +348,7 @@ fn crash_loop_is_never_rolled_back_unless_it_fails_its_wave() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn crash_loop_is_called_complete_unless_the_last_wave_soaks() {
-    assert_some_seed_needs(Rule::LastWaveSoaks, Invariant::Contained, 40..2_000);
+    assert_some_seed_needs(Rule::LastWaveSoaks, Invariant::Contained, 97..2_000);
 }
 
 #[test]
