@@ -210,8 +210,8 @@ fn winner_of_two_adopters_still_connects_to_the_first_home() {
         members.apply(0, version(3), 20);
         assert_eq!(members.homes(ALL), [(0, 3), (winner, 2)]);
 
-        // Without a session the two would never meet.
-        assert_eq!(members.0[winner].home.awaited_members(), [id(0)].into());
+        // Without a session the two would never meet. The other adopter has yet to confirm the change.
+        assert_eq!(members.0[winner].home.awaited_members(), [id(0), id(3 - winner)].into());
         members.run(ALL);
         assert_eq!(members.homes(ALL), [(0, 3)]);
     }
