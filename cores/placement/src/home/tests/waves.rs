@@ -90,7 +90,7 @@ fn parked_replica_that_is_woken_does_not_restart_the_soak() {
     let mut fleet = Fleet::running(2, staged(1, "waves: [1]"));
     fleet.run(12);
     fleet.apply(staged(2, "waves: [1]"));
-    for phase in [RunPhase::Finished, RunPhase::Starting, RunPhase::Ready] {
+    for phase in [RunPhase::Finished, RunPhase::Waiting, RunPhase::Starting, RunPhase::Ready] {
         fleet.set_phase(0, 2, phase);
         fleet.run(1);
         assert_eq!(fleet.rollout().phase, Soaking, "{phase:?}");

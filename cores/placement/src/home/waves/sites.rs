@@ -197,7 +197,9 @@ impl Survey {
             return;
         }
         self.relapses = self.relapses.max(held.readiness.relapses());
-        if is_available(phase) {
+        // A woken replica that has yet to start says no more about the version than it did while it was parked.
+        let is_waking = phase == RunPhase::Waiting && !is_picked && held.readiness.was_parked();
+        if is_available(phase) || is_waking {
             self.serving += 1;
         } else if is_node_silent {
             self.waiting += 1;

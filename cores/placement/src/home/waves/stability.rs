@@ -48,6 +48,10 @@ impl ReadinessHistory {
         self.has_served
     }
 
+    pub(super) fn was_parked(self) -> bool {
+        self.was_parked
+    }
+
     /// Returns `true` for a replica that scaling has added or woken, and that has not been ready since.
     pub(super) fn is_added(self) -> bool {
         !self.has_served || self.was_parked
