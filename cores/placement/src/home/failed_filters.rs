@@ -47,8 +47,8 @@ impl Home {
         let Some(service) = app.service(&key.0) else { return Vec::new() };
         let limits_of = |facts: &ClusterFacts| {
             let declined = app.replicas.get(key).and_then(|entry| entry.declined.get(&facts.name));
-            let declined = declined.filter(|(until, _)| *until > now);
-            let declined = declined.map(|(_, reason)| FilterReason::Other(declined_lately(reason)));
+            let declined = declined.filter(|it| it.paused_until > now);
+            let declined = declined.map(|it| FilterReason::Other(declined_lately(&it.reason)));
             let crowded = app
                 .cluster_limit_filter(key, service, &facts.name)
                 .or_else(|| self.cluster_filter_reason(app, key, facts, false));

@@ -150,6 +150,14 @@ impl App {
         (failure.generation == service.spec.generation).then_some(failure)
     }
 
+    /// Returns `true` while a replica is being updated to the newest version, and nothing holds that up.
+    fn is_updating(&self, service: &ServiceSpec) -> bool {
+        self.mandates_of(&service.name).any(|(_, held)| {
+            held.rolling.is_some_and(|pick| pick.generation == service.spec.generation)
+                && held.waits_for.is_none()
+        })
+    }
+
     /// Returns the last good version, if a replica could run it in `cluster` in place of the newest one.
     pub(super) fn last_good_for(&self, key: &Key, cluster: &ClusterName) -> Option<&LastGood> {
         let good = self.last_good.get(key.0.as_str())?;
@@ -160,9 +168,10 @@ impl App {
             None => self.data_of(key).is_some_and(|(with_data, _)| with_data == cluster),
         };
         // The change may be the fix for whatever keeps the earlier version from starting.
-        let may_be_fixed = entry.declined.contains_key(cluster)
-            && entry.declined_generation < Some(newest.spec.generation)
-            && !self.has_failed_version(newest);
+        let may_be_fixed =
+            entry.declined.get(cluster).is_some_and(|it| it.generation < Some(newest.spec.generation))
+                && !self.has_failed_version(newest)
+                && !self.is_updating(newest);
         let is_usable = good.can_stand_in_for(newest)
             && !self.is_up_to_date_in(newest, cluster, good.service.spec.generation)
             && (newest.spec.each().is_none() || good.has_places_of(newest))

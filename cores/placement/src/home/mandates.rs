@@ -17,6 +17,7 @@ use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
 use codeco_protocol::workload::WorkloadSpec;
 
 use super::pacing::ASK_AGAIN;
+use super::sites::Decline;
 use super::unknown_mandates::ReportedMandate;
 use super::{ClusterFacts, Home, HomeNote, HomeOutput, HomeRecord};
 use crate::lead::is_available;
@@ -466,8 +467,7 @@ impl Home {
                 if !overlooks_data {
                     entry.release_data(cluster);
                 }
-                entry.declined.insert(cluster.clone(), (paused_until, reason));
-                entry.declined_generation = generation;
+                entry.declined.insert(cluster.clone(), Decline { paused_until, reason, generation });
                 // A pinned replica that is missing does not count as unavailable, so it must keep its slot.
                 if entry.pin.is_some() {
                     entry.declined_update = entry.declined_update.max(picked_for);

@@ -91,7 +91,7 @@ use std::ops::Bound;
 
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, NodeName, ReplicaId, ServiceName};
-use codeco_protocol::messages::{DrainOutlook, Refusal, Rollback, RunPhase, WaitsFor};
+use codeco_protocol::messages::{DrainOutlook, Rollback, RunPhase, WaitsFor};
 use codeco_protocol::run::RunProgress;
 use codeco_protocol::scaling::RangeReport;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
@@ -277,10 +277,8 @@ pub struct HomeReplica {
     /// Current retry delay: the time from the last failed try to `next_try`.
     retry_delay: Micros,
     data: data::DataCluster,
-    // Clusters that declined the replica since it last served, each with the end of its pause and its reason.
-    declined: BTreeMap<ClusterName, (BootTime, Refusal)>,
-    /// The generation that the last of them had, or was permitted to start.
-    declined_generation: Option<u64>,
+    /// The clusters that have declined the replica since it last served.
+    declined: BTreeMap<ClusterName, sites::Decline>,
     /// The checkpoint that a copy left for the next one, and the mandate it was returned with.
     checkpoint: Option<(MandateId, Checkpoint)>,
     /// The progress of a job's runs, for the next lead that accepts the replica: see `jobs.rs`.

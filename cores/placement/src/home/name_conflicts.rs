@@ -82,8 +82,8 @@ impl App {
         let declined = entry
             .declined
             .iter()
-            .filter(|(_, (until, _))| *until > now)
-            .map(|(cluster, (_, reason))| (cluster, reason));
+            .filter(|(_, decline)| decline.paused_until > now)
+            .map(|(cluster, decline)| (cluster, &decline.reason));
         let lines =
             bidding.answers.iter().flat_map(|(cluster, lines)| lines.iter().map(move |line| (cluster, line)));
         let refusals = lines.filter_map(|(cluster, line)| {

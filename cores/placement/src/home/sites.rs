@@ -23,6 +23,16 @@ use crate::rules::Rule;
 /// The reason why a cluster was not asked: a sentence, or the label that it lacks.
 type Unasked<'a> = Result<&'static str, &'a (String, String)>;
 
+/// A cluster's unasked return of a replica.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Decline {
+    /// The cluster is not offered the replica again before this time.
+    pub(super) paused_until: BootTime,
+    pub(super) reason: Refusal,
+    /// The generation that the cluster had, or was permitted to start.
+    pub(super) generation: Option<u64>,
+}
+
 impl HomeReplica {
     /// Leaves the choice to the clusters that have not given the replica back, or else to the one that did so
     /// longest ago. A bid cannot tell that a cluster lacks a claim, a secret or the program, so by their scores
@@ -32,9 +42,9 @@ impl HomeReplica {
             return;
         }
         let paused_until = |candidate: &Candidate| {
-            let (until, reason) = self.declined.get(&ClusterName::new(candidate.name.clone()).ok()?)?;
+            let decline = self.declined.get(&ClusterName::new(candidate.name.clone()).ok()?)?;
             // A name is taken in all clusters alike.
-            (!matches!(reason, Refusal::NameTaken(_))).then_some(*until)
+            (!matches!(decline.reason, Refusal::NameTaken(_))).then_some(decline.paused_until)
         };
         let feasible = ranking.candidates.iter().filter(|candidate| candidate.filter_reason.is_none());
         let Some(earliest) = feasible.map(paused_until).min() else { return };
@@ -105,7 +115,7 @@ impl Home {
                     .get(&facts.name)
                     .and_then(|lines| lines.iter().find(|line| line.replica == *replica));
                 let recent_decline =
-                    declined.and_then(|d| d.get(&facts.name)).filter(|(until, _)| *until > now);
+                    declined.and_then(|d| d.get(&facts.name)).filter(|it| it.paused_until > now);
                 let missing_label = facts.missing_label(service);
                 let current_mandate = app.replicas.get(key).and_then(|r| r.mandate.as_ref());
                 let because = |text: &str| Some(FilterReason::Other(text.to_owned()));
@@ -134,7 +144,7 @@ impl Home {
                     }
                     (false, ..) => because(Absence::Unreachable.text()),
                     (_, Some(label), ..) => because(&label_missing(label)),
-                    (_, _, Some((_, reason)), _) => because(&declined_lately(reason)),
+                    (_, _, Some(decline), _) => because(&declined_lately(&decline.reason)),
                     _ if cluster_limit.is_some() => cluster_limit,
                     (.., None) if lack.is_some() => lack.map(FilterReason::Other),
                     (.., None) if !bidding.asked.contains(&facts.name) => because(Absence::NotAsked.text()),

@@ -6,7 +6,7 @@
 
 use codeco_protocol::ids::{AppName, Namespace, NodeId};
 use codeco_protocol::messages::{
-    AppContext, BidLine, ControlMessage as M, Demand, DrainOutlook, Profile, ReplacePolicy, RunPhase,
+    AppContext, BidLine, ControlMessage as M, Demand, DrainOutlook, Profile, Refusal, ReplacePolicy, RunPhase,
 };
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Attempt;

@@ -115,7 +115,8 @@ fn replica_that_was_given_back_is_asked_for_after_one_that_has_had_no_try() {
     fixture.feed(HomeInput::Clusters(Vec::new()));
     fixture.apply(app(2, 100));
     let declined = &mut fixture.home.replica_mut(&replica(0)).unwrap().declined;
-    declined.insert(cluster(EAST), (BootTime(0), "no claim".into()));
+    let decline = sites::Decline { paused_until: BootTime(0), reason: "no claim".into(), generation: None };
+    declined.insert(cluster(EAST), decline);
     let asked = [fixture.feed_clusters(), fixture.advance(Micros::from_secs(1))].concat();
     let Some((_, M::BidRequest { demands, .. })) = asked.first() else { panic!("{asked:?}") };
     assert_eq!(Vec::from_iter(demands.iter().map(|demand| demand.replica.index)), [1, 0]);

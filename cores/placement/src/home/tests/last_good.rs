@@ -191,6 +191,33 @@ fn replica_that_was_declined_in_the_last_good_version_does_not_get_the_failed_on
 }
 
 #[test]
+fn replica_that_was_declined_in_the_last_good_version_awaits_the_trial_of_the_new_one() {
+    let mut fleet = with_bad_version(1, "replicas: 2");
+    fleet.decline(0, 1);
+    fleet.run(10);
+    assert_eq!(fleet.versions(), [2, 1]);
+}
+
+#[test]
+fn every_cluster_that_has_declined_the_last_good_version_is_offered_the_new_one() {
+    let placement = "replicas: 2, rollout: {waves: [1, 100%], soak: 1h}";
+    let mut fleet = Fleet::running(3, manifest(1, "replicas: 2"));
+    fleet.apply(manifest(2, placement));
+    fleet.full = vec![0];
+    for (cluster, version) in [(1, 1), (1, 2), (2, 1), (2, 2)] {
+        fleet.set_phase(cluster, version, RunPhase::Starting);
+    }
+    let mut offered = Vec::new();
+    for _ in 0..4 {
+        let (cluster, version) = fleet.assignment_of(1).unwrap();
+        offered.push((cluster, version));
+        fleet.decline(cluster, 1);
+        fleet.run(12);
+    }
+    assert_eq!(offered, [(1, 1), (2, 1), (1, 2), (2, 2)]);
+}
+
+#[test]
 fn cluster_that_has_lost_its_replica_to_an_update_holds_up_the_next() {
     let mut fleet = Fleet::running(2, per_cluster(1));
     fleet.full = vec![0];

@@ -222,9 +222,15 @@ impl Fleet {
         }
     }
 
-    /// Lets a cluster give the first assignment of a replica back.
+    /// Returns the cluster and the version of a replica's assignment.
+    pub(super) fn assignment_of(&self, index: u32) -> Option<(usize, u32)> {
+        let mut assignments = self.assignments.iter();
+        assignments.find(|((replica, _), _)| replica.index == index).map(|(_, it)| (it.cluster, it.version))
+    }
+
+    /// Lets a cluster give the assignment of a replica back.
     pub(super) fn decline(&mut self, cluster: usize, index: u32) {
-        let (replica, mandate) = (replica(index), MandateId(1));
+        let (replica, mandate) = self.assignments.keys().find(|(it, _)| it.index == index).unwrap().clone();
         self.assignments.remove(&(replica.clone(), mandate));
         let (term, epoch) = (self.clusters[cluster].term, self.app().epoch);
         self.feed(self.input(cluster, M::Declined { term, epoch, mandate, replica, reason: "full".into() }));
