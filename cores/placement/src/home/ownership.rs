@@ -263,4 +263,7 @@ impl Home {
 pub(super) fn log_record(app: AppUid, log: &ChangeLog) -> HomeRecord {
     let change = ExtensionChange::Set { key: String::new(), extension: Extension::of(log) };
     HomeRecord::Extended { app: Some(app), change }
+        if let Some(app) = self.apps.get_mut(&uid) {
+            app.forget_confirmed_rollbacks();
+        }
 }

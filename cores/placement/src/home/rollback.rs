@@ -101,6 +101,15 @@ impl App {
         }
     }
 
+    /// Asks leaders to confirm rollbacks again, because another home may have offered them a withdrawn version.
+    pub(super) fn forget_confirmed_rollbacks(&mut self) {
+        for held in self.replicas.values_mut().filter_map(|entry| entry.mandate.as_mut()) {
+            if held.confirmed_rollback.take().is_some() {
+                held.ask_again = BootTime(0);
+            }
+        }
+    }
+
     /// Forgets the rollbacks of the services that have changed since, as a snapshot does.
     pub(super) fn drop_outdated_rollbacks(&mut self) {
         let services = &self.spec.services;

@@ -145,3 +145,22 @@ fn automatic_rollback_must_fit_the_quota_of_its_namespace() {
         );
     }
 }
+
+#[test]
+fn home_that_has_met_another_has_its_rollback_confirmed_again() {
+    let mut fleet = Fleet::running(1, manifest(1, "adoptAfter: 10s"));
+    fleet.full = vec![0];
+    fleet.apply(manifest(2, "adoptAfter: 10s"));
+    let backup = AppRecords(fleet.app().records(AppUid(1))).into_backup().unwrap();
+    fleet.apply(manifest(1, "adoptAfter: 10s"));
+    let confirmed = [Some(Rollback { restored: 1, newest: 3 })];
+    assert_eq!(fleet.each(|held| held.rollback), confirmed);
+
+    // A new leader, which has forgotten the rollback, takes version 2 from an adopter.
+    fleet.change(0, |held| held.rollback = None);
+    let adopter = Epoch { number: fleet.app().epoch.number + 1, owner: MemberId(77) };
+    fleet.home.apps.get_mut(&AppUid(1)).unwrap().possible_adopters.insert(adopter.owner, adopter);
+    fleet.call(|home, _, out| home.meet_other_home(AppUid(1), adopter, &backup, out));
+    fleet.run(12);
+    assert_eq!(fleet.each(|held| held.rollback), confirmed);
+}
