@@ -190,7 +190,8 @@ impl Home {
     }
 
     /// Returns the members for whose acknowledgement a deletion or retirement waits, those that still keep a
-    /// deleted application or could adopt an outdated one, and the other homes of this one's applications. The shell must
+    /// deleted application or could adopt an outdated one, the other homes of this one's applications, and the
+    /// unreachable homes whose applications this one may adopt. The shell must
     /// open a session to each: one that is not a leader opens none.
     #[must_use]
     pub fn awaited_members(&self) -> BTreeSet<MemberId> {
@@ -210,7 +211,13 @@ impl Home {
             .filter(|app| !app.deleting && Rule::NewestBackupPrevails.is_enabled())
             .flat_map(App::outdated_adopters)
             .filter(|member| *member != self.config.id && self.peers.overview.alive.contains(member));
-        keepers.chain(self.other_homes()).chain(undropped).chain(outdated).collect()
+        // An agent hears few members of other clusters, so gossip may never tell a standby that its home is back.
+        let backups = self.backups.values().take_while(|_| !self.peers.silent_homes.is_empty());
+        let adoptable = backups.filter(|backup| backup.adoption.after.is_some());
+        let missed = adoptable.map(|backup| backup.epoch.owner).filter(|home| {
+            self.peers.silent_homes.contains_key(home) && !self.peers.overview.forgotten.contains(home)
+        });
+        keepers.chain(self.other_homes()).chain(undropped).chain(outdated).chain(missed).collect()
     }
 
     /// Remembers that a backup was dropped at its home's request.

@@ -183,6 +183,15 @@ fn home_connects_to_a_former_standby_only_until_it_has_the_change() {
 }
 
 #[test]
+fn standby_connects_to_a_home_that_gossip_shows_as_dead() {
+    let mut members = Members::new();
+    let standby = &mut members.0[2];
+    assert_eq!(standby.home.awaited_members(), [].into());
+    standby.feed_peers(&[id(1)], &[]);
+    assert_eq!(standby.home.awaited_members(), [id(0)].into());
+}
+
+#[test]
 fn change_survives_on_a_standby_that_was_off_during_the_adoption() {
     let mut members = Members::split();
     members.apply(0, version(2), 10);
