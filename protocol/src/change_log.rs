@@ -49,6 +49,12 @@ impl ChangeLog {
         self.insert(format!("{:x}", home.0), now.0.max(earliest));
     }
 
+    /// Returns `true` if `home` has accepted the latest change.
+    #[must_use]
+    pub fn ends_with_change_by(&self, home: MemberId) -> bool {
+        self.latest().is_some_and(|(_, latest)| *latest == format!("{:x}", home.0))
+    }
+
     /// Makes this log outrank `other`, whatever changes that one gains later.
     pub fn overrule(&mut self, other: &Self) {
         self.take_overs = self.take_overs.max(other.take_overs.saturating_add(1));

@@ -39,6 +39,13 @@ impl App {
         self.extensions.get("").unwrap_or_default()
     }
 
+    /// Returns `true` if a take-over's backup no longer matters: the changes that it lacked were discarded, or a user
+    /// has made a later one.
+    pub(super) fn has_overruled_former_home(&self) -> bool {
+        let log = self.change_log();
+        self.taken_over && (log.ambiguous_until > 0 || log.ends_with_change_by(self.epoch.owner))
+    }
+
     /// The deletion and the generation order what no log has: the changes of a home itself, and those made by 0.3.0.
     fn content_rank(&self) -> impl Ord + use<> {
         (self.change_log().rank(), self.deleting, self.generation)
@@ -256,6 +263,9 @@ impl Home {
         // The log comes last, so that a home that crashes in between repeats this step.
         log.include(&other.change_log());
         self.record(log_record(uid, &log), out);
+        if let Some(app) = self.apps.get_mut(&uid) {
+            app.forget_confirmed_rollbacks();
+        }
         self.announce_epoch(uid, epoch, out);
     }
 }
@@ -263,7 +273,4 @@ impl Home {
 pub(super) fn log_record(app: AppUid, log: &ChangeLog) -> HomeRecord {
     let change = ExtensionChange::Set { key: String::new(), extension: Extension::of(log) };
     HomeRecord::Extended { app: Some(app), change }
-        if let Some(app) = self.apps.get_mut(&uid) {
-            app.forget_confirmed_rollbacks();
-        }
 }

@@ -59,7 +59,8 @@ impl Home {
         out.push(HomeOutput::Note(note));
     }
 
-    /// Recalls a mandate that the journal shows to be void. A mandate unknown to the journal is left alone.
+    /// Recalls an assignment that the journal shows to be void. An unknown one is left alone while a change that
+    /// this home has missed may want it.
     pub(super) fn recall_if_void(&self, reported: &ReportedMandate<'_>, out: &mut Vec<HomeOutput>) {
         let &ReportedMandate { cluster, term, epoch, mandate, replica } = reported;
         let is_void = match self.apps.get(&replica.app) {
@@ -69,6 +70,11 @@ impl Home {
                 .tombstones
                 .of(replica.app)
                 .is_some_and(|deleted_epoch| deleted_epoch.owner == epoch.owner && deleted_epoch >= epoch),
+            // Its former home cannot recall it, because the take-over has passed it to this one.
+            Some(app) if app.has_overruled_former_home() && !app.wants(&replica.service, replica.index) => {
+                let entry = app.replica(&replica.service, replica.index);
+                accepts_lead_reports(app) && entry.is_none_or(|entry| entry.newest_held().is_none())
+            }
             Some(app) => app.replica(&replica.service, replica.index).is_some_and(|entry| {
                 let mut mandates = entry.mandate.iter().chain(&entry.lost);
                 let is_held = mandates.any(|held| held.id == mandate && held.cluster == *cluster);

@@ -327,3 +327,27 @@ fn retired_home_connects_to_the_standbys_that_must_drop_its_backup() {
     assert_eq!(members.0[0].home.awaited_members(), [id(2)].into());
     assert!(!members.0[0].notes.iter().any(|note| matches!(note, HomeNote::DeletionWaits(..))));
 }
+
+#[test]
+fn home_that_has_taken_over_stops_replicas_that_its_backup_lacked_once_their_change_is_discarded() {
+    for is_former_home_back in [true, false] {
+        let mut members = Members::new();
+        members.apply(0, manifest(1, "adoptAfter: 10s, replicas: 2"), 10);
+        let hub = &mut members.0[1];
+        hub.feed_peers(&[], &[]);
+        let backup = hub.home.backup(APP).unwrap().app(APP).unwrap();
+        hub.home.take_over(hub.now, APP, &backup, &mut vec![]).unwrap();
+        let recalled_on_reminder = |hub: &mut Fixture| {
+            let (term, epoch) = (term(1, EAST), hub.home.app(APP).unwrap().epoch);
+            recalls(&hub.receive(EAST, M::Holds { term, epoch, mandate: MandateId(1), replica: replica(1) }))
+        };
+        members.run(&[1]);
+        assert!(recalled_on_reminder(&mut members.0[1]).is_empty());
+        if is_former_home_back {
+            members.run(ALL);
+        } else {
+            members.apply(1, version(2), 20);
+        }
+        assert_eq!(recalled_on_reminder(&mut members.0[1]), [1]);
+    }
+}
