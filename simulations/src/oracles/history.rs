@@ -255,11 +255,11 @@ impl History {
         self.gone_at.insert(host, now);
     }
 
-    /// Forgets all assignments of a replica, and what has happened to the `current` one.
+    /// Forgets all assignments of a replica, and what has happened to the `current` one, except that it was kept.
     pub(super) fn restart_assignments(&mut self, replica: &ReplicaId, current: Option<MandateId>) {
         let assignments = self.assignments.entry(replica.clone()).or_default();
         assignments.retain(|id, _| Some(*id) == current);
-        assignments.values_mut().for_each(|assignment| assignment.fates.clear());
+        assignments.values_mut().for_each(|assignment| assignment.fates.retain(|it| *it == Fate::Kept));
     }
 
     fn assignment_mut(&mut self, replica: &ReplicaId, mandate: MandateId) -> &mut Assignment {
