@@ -87,14 +87,15 @@ impl<S: Scene> Judged<'_, S> {
     }
 
     /// Returns `true` if the home may leave a copy without its source, for which its own cluster has no place.
-    fn may_stay_in_its_cluster(&self, copy: &Workload, place: &Place) -> bool {
+    fn may_stay_in_its_cluster(&self, host: usize, copy: &Workload, place: &Place) -> bool {
         let Self { scene, app, service, .. } = *self;
+        let mut elsewhere = scene.hosts().filter(|other| scene.cluster_of(*other) != scene.cluster_of(host));
         let entry = app.replicas.get(&(copy.replica.service.clone(), copy.replica.index));
         let held = entry.and_then(|entry| entry.mandate.as_ref());
         // The home's pauses and its brake outlast a run.
         held.is_none_or(|held| held.id != copy.token.mandate || held.stay_ends_at().is_some())
             || has_data(&service.spec)
-            || !scene.hosts().any(|other| scene.can_run(other, app, service, place))
+            || !elsewhere.any(|other| scene.can_run(other, app, service, place))
     }
 
     /// Checks that each server of the newest version has fresh sources, or else that its lead says why, and no
@@ -129,8 +130,15 @@ impl<S: Scene> Judged<'_, S> {
                 // These outlast a run.
                 Some(SourceHold::Brake | SourceHold::BackOff | SourceHold::Data) => true,
                 Some(SourceHold::NoPlace) => {
-                    let has_place_near = near.any(|other| scene.can_run(other, app, service, &place));
-                    !has_place_near && self.may_stay_in_its_cluster(copy, &place)
+                    // `can_run` overlooks the other copies of the same place.
+                    let is_free = |host| {
+                        has_sources_beside(scene, host, &copy.spec, place.spot, |_, it| {
+                            it.replica != copy.replica
+                        })
+                    };
+                    let has_place_near =
+                        near.any(|other| scene.can_run(other, app, service, &place) && is_free(other));
+                    !has_place_near && self.may_stay_in_its_cluster(*host, copy, &place)
                 }
                 Some(SourceHold::Settling | SourceHold::Run | SourceHold::Other) | None => false,
             };
