@@ -8,8 +8,8 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{MandateId, Term, Token};
 
-use crate::engine::invariant::{Invariant, Violation, check};
-use crate::oracles::Observation;
+use crate::engine::invariant::{Invariant, Violation, check, check_unless};
+use crate::oracles::{Evidence, Observation};
 use crate::places::Scene;
 
 #[derive(Debug, Default)]
@@ -21,13 +21,22 @@ pub(crate) struct Leaders {
 }
 
 impl Leaders {
-    pub(super) fn observe(&mut self, scene: &impl Scene, seen: Observation<'_>) -> Result<(), Violation> {
+    pub(super) fn observe(
+        &mut self,
+        evidence: &Evidence<'_, impl Scene>,
+        seen: Observation<'_>,
+    ) -> Result<(), Violation> {
+        let Evidence { scene, ownership, .. } = *evidence;
         match seen {
             Observation::LeadMessage { host, message } => {
                 if let ControlMessage::Reserve { replica, token, .. } = message.plain()
                     && let Some(last) = self.last_tokens.insert((replica.clone(), token.term), *token)
                 {
-                    check(last <= *token, Invariant::Tokens, || {
+                    let may_be_deposed = scene
+                        .mandate_on(host, replica)
+                        .is_some_and(|it| it.context.demands.adopt_after.is_none());
+                    let exemption = ownership.exemption(replica).filter(|_| may_be_deposed);
+                    check_unless(exemption, last <= *token, Invariant::Tokens, || {
                         format!("{replica} gets {token} after {last}")
                     })?;
                 }

@@ -111,7 +111,7 @@ impl Oracles {
         self.history.observe(scene, seen);
         let evidence = Evidence { scene, history: &self.history, ownership: &self.ownership };
         self.single.observe(&evidence, seen)?;
-        self.leaders.observe(scene, seen)?;
+        self.leaders.observe(&evidence, seen)?;
         self.stops.observe(&evidence, seen)?;
         self.budget.observe(&evidence, seen)?;
         if scene.draws_manifests() {
