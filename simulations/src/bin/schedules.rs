@@ -35,7 +35,7 @@ struct Arguments {
     trace: bool,
     /// Simulate whole fleets with this built-in scenario instead. Unlike `codeco simulate`, this needs no build of
     /// the actors, so it is the quick way to search with the profile `checked`.
-    #[arg(long, value_name = "SCENARIO", value_parser = parse_scenario, conflicts_with_all = ["draw", "keep_going", "seed"])]
+    #[arg(long, value_name = "SCENARIO", value_parser = parse_scenario, conflicts_with_all = ["draw", "keep_going"])]
     fleet: Option<Scenario>,
     /// Number of threads. Defaults to the number of cores.
     #[arg(long)]
@@ -54,8 +54,8 @@ fn parse_scenario(name: &str) -> Result<Scenario, String> {
     scenario.map_err(|error| error.to_string())
 }
 
-fn search_fleets(scenario: &Scenario, seeds: Range<u64>, threads: usize) -> ExitCode {
-    match fleet::run_seeds(scenario, seeds, threads, SimulationOptions::default(), &|_| {}) {
+fn search_fleets(scenario: &Scenario, seeds: Range<u64>, threads: usize, trace: bool) -> ExitCode {
+    match fleet::run_seeds(scenario, seeds, threads, SimulationOptions { trace, planted: None }, &|_| {}) {
         Ok(batch) => {
             print!("{}", batch.counts);
             ExitCode::SUCCESS
@@ -81,6 +81,12 @@ fn print_survey(survey: &Survey, seed_count: u64) -> ExitCode {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let threads = arguments.threads.unwrap_or(cores);
+    if let Some(scenario) = &arguments.fleet {
+        let seeds = arguments.seed.map_or(arguments.seeds, |seed| seed..seed + 1);
+        return search_fleets(scenario, seeds, threads, arguments.trace);
+    }
     if let Some(seed) = arguments.seed {
         return match arguments.draw.run(seed, arguments.trace) {
             Ok(outcome) => {
@@ -93,11 +99,6 @@ fn main() -> ExitCode {
                 ExitCode::FAILURE
             }
         };
-    }
-    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let threads = arguments.threads.unwrap_or(cores);
-    if let Some(scenario) = &arguments.fleet {
-        return search_fleets(scenario, arguments.seeds, threads);
     }
     let seed_count = arguments.seeds.end - arguments.seeds.start;
     let began = Instant::now();
