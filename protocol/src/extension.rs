@@ -193,6 +193,8 @@ pub mod numbers {
         RECALLED_WITH_DATA = 1302;
         /// Kind of record of an application at its home: [`crate::workload::FailedRollout`].
         FAILED_ROLLOUT = 1303;
+        /// Kind of record of an application at its home: [`crate::workload::FallbackManifest`].
+        FALLBACK_MANIFEST = 1304;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

@@ -223,6 +223,28 @@ impl crate::extension::Content for LastGoodVersion {
     const NUMBER: u16 = crate::extension::numbers::LAST_GOOD_VERSION;
 }
 
+/// The manifest that an automatic rollback would restore. Backups lack the history, so adopters need this.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[prost(skip_debug)]
+pub struct FallbackManifest {
+    /// Its generation.
+    #[prost(uint64, tag = "1")]
+    pub generation: u64,
+    /// The manifest as JSON. It may contain passwords.
+    #[prost(bytes = "vec", tag = "2")]
+    pub json: Vec<u8>,
+}
+
+impl std::fmt::Debug for FallbackManifest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("FallbackManifest").field("generation", &self.generation).finish_non_exhaustive()
+    }
+}
+
+impl crate::extension::Content for FallbackManifest {
+    const NUMBER: u16 = crate::extension::numbers::FALLBACK_MANIFEST;
+}
+
 /// A rollout that has stalled or failed. Its key in the journal is the service's name.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct FailedRollout {

@@ -1,5 +1,5 @@
 //! Earlier manifests of applications, each with its generation (version number). Only the home stores them;
-//! backups hold just the current manifest.
+//! backups hold just the current manifest, and the one for an automatic rollback (`waves/fallback.rs`).
 
 use std::collections::{BTreeMap, VecDeque};
 

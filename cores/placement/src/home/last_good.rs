@@ -75,12 +75,12 @@ fn keep_record(app: AppUid, service: &ServiceSpec) -> Option<HomeRecord> {
     Some(HomeRecord::Extended { app: Some(app), change })
 }
 
-/// Returns `true` if a record holds a last good version.
+/// Returns `true` if a record holds an earlier version.
 pub(super) fn is_kept_by(record: &HomeRecord) -> bool {
     let HomeRecord::Extended { change: ExtensionChange::Set { extension, .. }, .. } = record else {
         return false;
     };
-    extension.number == numbers::LAST_GOOD_VERSION
+    [numbers::LAST_GOOD_VERSION, numbers::FALLBACK_MANIFEST].contains(&extension.number)
 }
 
 fn removal(app: &App, service: &str, number: u16) -> HomeRecord {

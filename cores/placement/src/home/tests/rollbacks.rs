@@ -1,6 +1,7 @@
 //! Tests of manual and automatic rollbacks.
 
 use codeco_protocol::api::{API_VERSION, FleetRules};
+use codeco_protocol::workload::FallbackManifest;
 
 use super::simulated_fleet::{Fleet, manifest, per_cluster, staged};
 use super::*;
@@ -115,6 +116,24 @@ fn earlier_version_counts_as_complete_if_every_reachable_cluster_serves_it() {
     fleet.set_phase(1, 1, RunPhase::Starting);
     fleet.disconnect(1);
     assert_eq!(fail_with(&mut fleet, staged(9, AUTOMATIC)), Ok(1));
+}
+
+#[test]
+fn home_that_starts_from_a_backup_can_roll_back_an_adoptable_application() {
+    let version = |number| {
+        manifest(number, &format!("each: cluster, adoptAfter: 10s, rollout: {{soak: 10s, {AUTOMATIC}}}"))
+    };
+    let mut fleet = Fleet::running(2, version(1));
+    fleet.run(25);
+    fleet.apply(version(2));
+    fleet.apply(version(3));
+    let records = fleet.app().records(AppUid(1));
+    fleet.home = Home::recover(HomeConfig::new(HOME, 1), &records);
+    fleet.feed(HomeInput::Clusters(fleet.clusters.clone()));
+    fleet.set_phase(0, 3, RunPhase::Failed);
+    fleet.run(60);
+    assert_eq!(fleet.versions(), [1, 1], "{:?}", fleet.notes.last());
+    assert_eq!(fleet.app().extensions.get::<FallbackManifest>(""), None);
 }
 
 #[test]

@@ -7,12 +7,15 @@
 //! `withdrawn.rs` keeps the failed manifest from coming back.
 
 use codeco_protocol::api::{CodecoApp, FleetRules, RolledBack, RolloutPhase, SiteState, Usage};
+use codeco_protocol::extension::{Extension, numbers};
 use codeco_protocol::ids::{AppUid, ClusterName};
 use codeco_protocol::units::BootTime;
+use codeco_protocol::workload::FallbackManifest;
 
 use super::policy::Policy;
 use super::run::{Halt, Run};
 use super::sites::Survey;
+use crate::extensions::ExtensionChange;
 use crate::home::apply::Trigger;
 use crate::home::{
     App, AppSpec, Binding, ClusterFacts, Elsewhere, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord,
@@ -133,6 +136,7 @@ impl Home {
             } else if self.is_complete(app) {
                 let mark = Mark::Complete { generation: app.generation };
                 self.record(HomeRecord::Marked { app: *uid, mark }, out);
+                self.share_fallback(*uid, None, out);
             }
         }
     }
@@ -140,7 +144,9 @@ impl Home {
     /// Journals that the present version is complete, if `next` has waves and so needs to know. A rollback's manifest is
     /// that of a complete version.
     pub(in crate::home) fn mark_fallback(&mut self, uid: AppUid, next: &AppSpec, out: &mut Vec<HomeOutput>) {
-        let Some(app) = self.app(uid).filter(|_| may_have_waves(next)) else { return };
+        let Some(app) = self.app(uid).filter(|_| may_have_waves(next)) else {
+            return self.share_fallback(uid, None, out);
+        };
         // A first version that serves everywhere is better than none, even if its soak is cut short.
         let is_only_candidate = app.last_complete.is_none() && self.serves_everywhere(app);
         let is_fallback = app.rolled_back().is_some() || is_only_candidate || self.is_complete(app);
@@ -148,6 +154,33 @@ impl Home {
             let mark = Mark::Complete { generation: app.generation };
             self.record(HomeRecord::Marked { app: uid, mark }, out);
         }
+        let may_be_adopted = next.context.demands.adopt_after.is_some();
+        let fallback = if may_be_adopted { self.fallback_manifest(uid) } else { None };
+        self.share_fallback(uid, fallback, out);
+    }
+
+    /// Returns the manifest of the last complete version, from the history or else from a former home.
+    fn fallback_manifest(&self, uid: AppUid) -> Option<FallbackManifest> {
+        let app = self.app(uid)?;
+        let generation = app.last_complete?;
+        match self.versions(uid).find(|(stored, _)| *stored == generation) {
+            Some((_, json)) => Some(FallbackManifest { generation, json: json.to_vec() }),
+            None => app.extensions.get("").filter(|it: &FallbackManifest| it.generation == generation),
+        }
+    }
+
+    /// Journals the manifest that the application's backups must carry for an automatic rollback, if any.
+    fn share_fallback(&mut self, uid: AppUid, fallback: Option<FallbackManifest>, out: &mut Vec<HomeOutput>) {
+        if self.app(uid).is_none_or(|app| app.extensions.get("") == fallback) {
+            return;
+        }
+        let change = match fallback {
+            Some(manifest) => {
+                ExtensionChange::Set { key: String::new(), extension: Extension::of(&manifest) }
+            }
+            None => ExtensionChange::Remove { key: String::new(), number: numbers::FALLBACK_MANIFEST },
+        };
+        self.record(HomeRecord::Extended { app: Some(uid), change }, out);
     }
 
     fn is_complete(&self, app: &App) -> bool {
@@ -224,13 +257,10 @@ impl Home {
         reason: String,
     ) -> Result<(Binding, RolledBack), RollbackObstacle> {
         let complete = app.last_complete.ok_or(RollbackObstacle::NoCompleteVersion)?;
-        let manifest_of = |wanted: u64| {
-            let stored = self.versions(uid).find(|(generation, _)| *generation == wanted);
-            let manifest = stored.and_then(|(_, json)| serde_json::from_slice::<CodecoApp>(json).ok());
-            manifest.ok_or(RollbackObstacle::ManifestGone(wanted))
-        };
-        let failed = manifest_of(app.generation)?;
-        let earlier = manifest_of(complete)?;
+        let failed: CodecoApp = serde_json::from_str(&app.spec.manifest_json)
+            .map_err(|_| RollbackObstacle::ManifestGone(app.generation))?;
+        let earlier = self.fallback_manifest(uid).and_then(|it| serde_json::from_slice(&it.json).ok());
+        let earlier: CodecoApp = earlier.ok_or(RollbackObstacle::ManifestGone(complete))?;
         if earlier.is_same_but_for_counts(&failed) {
             return Err(RollbackObstacle::NoCompleteVersion);
         }
