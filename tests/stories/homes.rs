@@ -71,6 +71,24 @@ fn orders_about_a_cluster_reach_a_home_on_an_agent() {
         trail.lines().any(|line| line.contains("bootstrap-admin") && line.contains("cluster lost")),
         "{trail}"
     );
+
+    // The hub does not follow a drain that it has missed, but warns of it until it is repeated or undone.
+    stage.run_at(2, &["drain", "cluster/edge-3", "--timeout", "0"]);
+    stage.fleet.start_hub().unwrap();
+    let await_warning = |is_expected: bool| {
+        until(&format!("the warning about the drain is shown: {is_expected}"), || {
+            let listed = stage.run(&["get", "clusters"]);
+            let is_shown = listed.stderr.contains("cluster edge-3 is drained at agent");
+            if listed.stdout.contains("edge-3") && is_shown == is_expected {
+                Ok(())
+            } else {
+                Err(format!("{listed:?}"))
+            }
+        });
+    };
+    await_warning(true);
+    stage.run(&["uncordon", "cluster/edge-3"]).ok();
+    await_warning(false);
 }
 
 fn home_holds_a_team_to_its_class_and_quota_and_names_its_damaged_journal() {

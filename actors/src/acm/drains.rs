@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use codeco_fabric::cores::shell::ask;
 use codeco_fabric::process::{Cadence, IntervalBounds, Member, Routine, routine_child};
 use codeco_fabric::supervision::{ChildSpec, Policy};
-use codeco_placement::every_home::published_drains;
+use codeco_placement::every_home::{local_drains, published_drains};
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip::{DrainOrder, Drains, Fact, FactKey};
 use codeco_transport::identity::{read_private, write_private};
@@ -70,7 +70,8 @@ async fn tell_home(home: &HomeRef, orders: Vec<DrainOrder>) -> Result<(), DrainE
     told.await.map_err(|error| DrainError::Home(error.to_string()))
 }
 
-/// Follows the orders that `heard` returns for the stored ones, if they are new. A hub then publishes all.
+/// Follows the orders that `heard` returns for the stored ones, if they are new. A hub then publishes all, and an
+/// agent its differences from them.
 async fn follow(
     member: &Member,
     home: &HomeRef,
@@ -86,17 +87,20 @@ async fn follow(
         write(member, &drains).await?;
     }
     let shared_state = &member.shared_state;
-    if shared_state.own.is_hub() && !drains.orders.is_empty() {
-        shared_state.publish_fact(&FactKey::Drains, Fact::Extensions(Extensions::of(&drains)));
-        shared_state.flush_facts_soon();
+    if !shared_state.own.is_hub() {
+        let drained = ask(home, |home, _, _| home.drained().map(ToString::to_string).collect()).await;
+        drains = local_drains(&drains, &drained.map_err(|error| DrainError::Home(error.to_string()))?);
     }
+    let fact = (!drains.orders.is_empty()).then(|| Fact::Extensions(Extensions::of(&drains)));
+    shared_state.replace_fact(&FactKey::Drains, fact);
     Ok(())
 }
 
-/// Obeys an operator's order, which this gives its time. Only a hub publishes it: nobody takes a node's word for it.
+/// Obeys an operator's order, which this gives its time. Others follow it only from a hub.
 pub(super) async fn obey(member: &Member, home: &HomeRef, order: DrainOrder) -> Result<(), DrainError> {
     if !member.shared_state.own.is_hub() {
-        return tell_home(home, vec![order]).await;
+        tell_home(home, vec![order]).await?;
+        return follow(member, home, |_| Vec::new()).await;
     }
     let now = member.shared_state.transport.clock().now();
     follow(member, home, |known| vec![DrainOrder { at_ms: known.next_time_ms(now), ..order }]).await

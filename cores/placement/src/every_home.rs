@@ -1,13 +1,14 @@
 //! The decisions about an operator's order to every home: who is told, and which drains a member follows.
 //!
 //! Any member may become a home, so a drain must also reach those that join or return later. Hubs therefore publish
-//! their orders. All other orders are sent once.
+//! their orders. All other orders are sent once. A drain or uncordon that only agents have received is published too,
+//! but as a report: nobody follows it, and hubs warn that it differs from their own state.
 //!
 //! The loss of a cluster is never delivered late, because that would duplicate the replicas of a rebuilt one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_membership::Views;
+use codeco_membership::{View, Views};
 use codeco_protocol::gossip::{DRAINS_MAX, DrainOrder, Drains, FactKey};
 use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_protocol::units::BootTime;
@@ -62,9 +63,41 @@ impl Recipients {
 /// Returns the orders about drains that hubs publish. Nobody takes a node's word for one.
 #[must_use]
 pub fn published_drains(views: &Views) -> Vec<DrainOrder> {
-    let hubs = views.iter().filter(|view| view.identity.is_hub());
-    let facts = hubs.filter_map(|hub| hub.extensions(&FactKey::Drains)?.get::<Drains>().ok()?);
-    facts.flat_map(|drains| drains.orders.into_iter().take(DRAINS_MAX)).collect()
+    views.iter().filter(|view| view.identity.is_hub()).flat_map(drains_of).collect()
+}
+
+fn drains_of(member: &View) -> impl Iterator<Item = DrainOrder> {
+    let drains = member.extensions(&FactKey::Drains).and_then(|fact| fact.get::<Drains>().ok()?);
+    drains.unwrap_or_default().orders.into_iter().take(DRAINS_MAX)
+}
+
+/// Returns the orders that would lead from the drains that hubs have published to an agent's `drained` clusters.
+#[must_use]
+pub fn local_drains(published: &Drains, drained: &BTreeSet<String>) -> Drains {
+    let by_hubs: BTreeSet<String> =
+        published.orders.iter().filter(|order| order.is_drained).map(|order| order.cluster.clone()).collect();
+    let order = |cluster: &String| DrainOrder {
+        cluster: cluster.clone(),
+        is_drained: drained.contains(cluster),
+        at_ms: 0,
+    };
+    Drains { orders: drained.symmetric_difference(&by_hubs).take(DRAINS_MAX).map(order).collect() }
+}
+
+/// Returns the clusters that an agent has drained and this member has not, or the reverse, each with one such agent.
+#[must_use]
+pub fn disputed_drains<'a>(views: &'a Views, drained: &[ClusterName]) -> BTreeMap<ClusterName, &'a View> {
+    let mut disputed = BTreeMap::new();
+    for agent in views.iter().filter(|view| !view.identity.is_hub()) {
+        for order in drains_of(agent) {
+            if let Ok(cluster) = ClusterName::new(order.cluster)
+                && drained.contains(&cluster) != order.is_drained
+            {
+                disputed.entry(cluster).or_insert(agent);
+            }
+        }
+    }
+    disputed
 }
 
 impl Home {
@@ -123,5 +156,21 @@ mod tests {
         let drained: Vec<String> =
             published_drains(&views()).into_iter().map(|order| order.cluster).collect();
         assert_eq!(drained, ["c1", "c2"]);
+    }
+
+    #[test]
+    fn agent_reports_only_where_it_differs_from_the_hubs() {
+        let order = |cluster: &str, is_drained| DrainOrder { cluster: cluster.into(), is_drained, at_ms: 0 };
+        let published = Drains { orders: vec![order("a", true), order("b", true), order("c", false)] };
+        let local = local_drains(&published, &["a".to_owned(), "c".to_owned()].into());
+        assert_eq!(local.orders, [order("b", false), order("c", true)]);
+    }
+
+    #[test]
+    fn drain_at_an_agent_is_disputed_until_this_member_has_it_too() {
+        let views = views();
+        let disputed = disputed_drains(&views, &[ClusterName::new("c4").unwrap()]);
+        let agents = disputed.iter().map(|(cluster, agent)| (cluster.as_str(), agent.identity.id.0));
+        assert_eq!(Vec::from_iter(agents), [("c3", 3), ("c5", 5)]);
     }
 }

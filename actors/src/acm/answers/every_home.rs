@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use codeco_api::fleet::{ApiError, Filter};
 use codeco_api::{LostView, MaintenanceView};
 use codeco_fabric::peers::{HomeOrder, InspectRequest};
-use codeco_placement::every_home::Recipients;
+use codeco_membership::View;
+use codeco_placement::every_home::{Recipients, disputed_drains};
 use codeco_protocol::api::codes;
 use codeco_protocol::ids::{ClusterName, MemberId};
 use futures::future::join_all;
@@ -133,6 +134,25 @@ impl MemberFleet {
             if drained { HomeOrder::Drain(cluster.clone()) } else { HomeOrder::Uncordon(cluster.clone()) };
         self.obey_here(&order, &cluster).await?;
         Ok(MaintenanceView { warnings: self.tell_other_homes(&order, None).await.warnings })
+    }
+
+    /// Returns a hub's warnings about the drains and uncordons that only agents have received.
+    pub(super) fn warn_of_disputed_drains(&self, drained: &[ClusterName]) -> Vec<String> {
+        if !self.member.shared_state.own.is_hub() {
+            return Vec::new();
+        }
+        let warning = |(cluster, agent): (ClusterName, &View)| {
+            let state = if drained.contains(&cluster) { "uncordoned" } else { "drained" };
+            format!(
+                "cluster {cluster} is {state} at agent {}, but not at this hub; run `codeco drain cluster/{cluster}` \
+                 or `codeco uncordon cluster/{cluster}` here",
+                display_name(agent)
+            )
+        };
+        cut(self
+            .member
+            .shared_state
+            .with_views(|views| disputed_drains(views, drained).into_iter().map(warning).collect()))
     }
 
     /// Fails unless this member lists the cluster, or its home remembers it.

@@ -284,7 +284,9 @@ impl Fleet for MemberFleet {
         }
         self.date_clusters(&mut clusters);
         let page = page_by_key("Cluster", clusters, &filter, |cluster| cluster.name.to_string());
-        Ok(List { warnings: survey.warnings(filter.cluster.as_ref()), ..page })
+        let warnings =
+            [survey.warnings(filter.cluster.as_ref()), self.warn_of_disputed_drains(&drained)].concat();
+        Ok(List { warnings, ..page })
     }
 
     async fn events(&self, filter: Filter, confined_to: Vec<Namespace>) -> Result<List<EventView>, ApiError> {
