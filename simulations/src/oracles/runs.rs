@@ -162,8 +162,9 @@ impl Runs {
         self.owed.retain(|replica, (schedule, _)| keeps_scheduled(record, replica, |it| it == *schedule));
         self.unserved.retain(|replica, _| keeps_scheduled(record, replica, |_| true));
         match record {
-            HomeRecord::Applied { app, spec, .. } => {
-                self.created.entry(*app).or_insert(scene.wall());
+            HomeRecord::Applied { app, spec, created, .. } => {
+                // A site whose clocks are all unset, including its home's, keeps to the schedule by those clocks.
+                self.created.entry(*app).or_insert(scene.wall().min(*created));
                 self.forget(|run| !run.place.outlasts(spec));
             }
             // Only the success of a job without a schedule outlives its cluster.
