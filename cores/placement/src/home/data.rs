@@ -99,9 +99,11 @@ impl HomeReplica {
         }
     }
 
-    /// Lets the replica go elsewhere, after `cluster` has given it back.
-    pub(super) fn release_data(&mut self, cluster: &ClusterName) {
-        if self.data_cluster() == Some(cluster) {
+    /// Lets the replica go elsewhere, after `cluster` has given it back. A leader that refuses an offer, as for the
+    /// fleet's rules or a taken name, has not looked for the data.
+    pub(super) fn release_data(&mut self, cluster: &ClusterName, was_accepted: bool) {
+        let is_refusal = !was_accepted && matches!(self.data, DataCluster::In(_));
+        if self.data_cluster() == Some(cluster) && !is_refusal {
             self.data = DataCluster::Left(cluster.clone());
         }
     }

@@ -441,6 +441,7 @@ impl Home {
             return;
         }
         let recalled = held.recalling;
+        let was_accepted = held.accepted.is_some();
         let picked_for = held.rolling.map(|pick| pick.generation);
         let generation = held.reported_generation().max(picked_for);
         if recalled && held.node().is_some() {
@@ -465,7 +466,7 @@ impl Home {
                     entry.waiting = Some(format!("{cluster} gave it back: {reason}"));
                 }
                 if !overlooks_data {
-                    entry.release_data(cluster);
+                    entry.release_data(cluster, was_accepted);
                 }
                 entry.declined.insert(cluster.clone(), Decline { paused_until, reason, generation });
                 // A pinned replica that is missing does not count as unavailable, so it must keep its slot.

@@ -139,6 +139,21 @@ fn replica_that_was_scaled_away_returns_to_the_cluster_of_its_data() {
     assert_eq!(fixture.data_events(), [""; 0]);
 }
 
+#[test]
+fn cluster_that_refuses_a_new_assignment_keeps_the_replica_of_its_data() {
+    let mut fixture = Fixture::with_data(DataPolicy::Stay);
+    fixture.apply(with_claim(0, DataPolicy::Stay));
+    fixture.return_mandate(EAST, 0);
+    let asked = fixture.apply(with_claim(1, DataPolicy::Stay));
+    fixture.bid_for_a_while(asked);
+    let (epoch, reason) = (Epoch { number: 1, owner: HOME }, "its rules forbid this version".into());
+    let refusal =
+        M::Declined { term: term(1, EAST), epoch, mandate: MandateId(2), replica: replica(0), reason };
+    let asked = fixture.receive(EAST, refusal);
+    fixture.bid_for_a_while(asked);
+    assert_eq!((fixture.holder(0), fixture.data_events()), (EAST, vec![]));
+}
+
 /// Returns the clusters that get a replica in turn, if each gives it back after ten seconds. The north is the
 /// dearest.
 fn clusters_tried() -> Vec<String> {
