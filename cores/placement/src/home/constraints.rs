@@ -198,7 +198,11 @@ impl Home {
             return Vec::new();
         }
         let others = app.mandates_of(&service.name).filter(|(key, _)| *key != own);
-        for (_, held) in others.filter(|(_, held)| held.cluster != *here) {
+        for (key, held) in others.filter(|(_, held)| held.cluster != *here) {
+            // Replicas whose data is in a zone that cannot take them all would otherwise wait for each other.
+            if key > own && held.waits_for.as_ref().is_some_and(|wait| wait.awaits_data) {
+                continue;
+            }
             let node = held.accepted.as_ref().map(|(_, node, _)| node);
             let traits = self.clusters.get(&held.cluster).map(|facts| &facts.traits);
             let zone =

@@ -43,6 +43,25 @@ fn limit_per_zone_comes_with_the_replica_counts_of_other_clusters() {
 }
 
 #[test]
+fn replicas_that_wait_for_their_data_take_the_places_of_their_zone_in_order() {
+    let mut fixture = Fixture::new();
+    describe_clusters(&mut fixture, |facts| facts.traits.zones = vec![("n".parse().unwrap(), "hall".into())]);
+    let mut spec = app(2, 100);
+    spec.services[0].spread.per_zone = Some(1);
+    place_where(&mut fixture, spec, |lead, replica| (lead == EAST) == (replica.index == 0));
+    for index in 0..2 {
+        let held = fixture.home.replica_mut(&replica(index)).unwrap().mandate.as_mut().unwrap();
+        held.waits_for = Some(WaitsFor { reason: String::new(), awaits_data: true });
+    }
+    let counted = |(_, message): (MemberId, M)| match message.into_parts().0 {
+        M::Offer { replica, rules, .. } => Some((replica.index, rules.zones_elsewhere.len())),
+        _ => None,
+    };
+    let offered = fixture.advance(Micros::from_secs(11)).into_iter().filter_map(counted);
+    assert_eq!(Vec::from_iter(offered), [(0, 0), (1, 1)]);
+}
+
+#[test]
 fn replica_that_leaves_its_cluster_does_not_count_against_itself_in_its_zone() {
     let mut fixture = Fixture::new();
     describe_clusters(&mut fixture, |facts| facts.traits.zones = vec![("n".parse().unwrap(), "hall".into())]);
