@@ -159,7 +159,7 @@ impl Lead {
         // `held` is the home's epoch and the id of the mandate that this cluster holds for the replica.
         match self.mandates.get(replica).map(|held| (held.home, held.mandate)) {
             // An adopter's backup may lack the return, and the replica may run elsewhere by now.
-            None if returns().any(|it| it.mandate == *mandate) => {
+            None if returns().any(|it| it.mandate == *mandate) && !self.reuses_number(&offer) => {
                 self.handle_recall(now, from, *epoch, *mandate, replica, out);
             }
             // Nodes would refuse the lower tokens. The home repeats its offer under a higher epoch if it prevails.
@@ -202,6 +202,8 @@ impl Lead {
         // A mandate that is refused is journalled too, and then handed back like any other.
         let refusal = offer.lack_of_version().or_else(|| offer.lack_of_proof());
         let refusal = refusal.or_else(|| self.reason_against_offer(&offer));
+        let reused = || "a former home gave this assignment for another source".to_owned();
+        let refusal = refusal.or_else(|| self.reuses_number(&offer).then(reused));
         let refusal = refusal.map(Refusal::Other).or_else(|| {
             self.name_taken(&replica, &offer.context, offer.spec.partition == PartitionPolicy::Fence)
         });

@@ -12,6 +12,7 @@ use codeco_protocol::run::RunProgress;
 use codeco_protocol::token::MandateId;
 use codeco_protocol::workload::WorkloadSpec;
 
+use super::offers::Offer;
 use super::{HandedBack, Lead, LeadRecord, Mandate};
 
 /// The mandates that were handed back with data on a node or with a job's progress, without their workloads.
@@ -49,6 +50,13 @@ impl Lead {
     /// Returns the progress with which a job's mandate was handed back.
     pub(super) fn returned_progress(&self, replica: &ReplicaId, mandate: MandateId) -> Option<RunProgress> {
         self.returned.get(replica).filter(|m| m.mandate == mandate)?.run_progress()
+    }
+
+    /// Returns `true` if an adopter offers a returned assignment again, but for other sources. The run that the
+    /// assignment was returned with is then none of the offered job's.
+    pub(super) fn reuses_number(&self, offer: &Offer) -> bool {
+        let returned = self.returned.get(&offer.replica);
+        returned.is_some_and(|it| it.mandate == offer.mandate && it.spec.needs() != offer.spec.needs())
     }
 
     /// Forgets the mandates that have left the history.

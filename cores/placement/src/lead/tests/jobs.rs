@@ -1,6 +1,8 @@
 //! Tests of jobs, and of the version that a copy runs after the loss of its node. The number in `job_offer`
 //! is the generation.
 
+use codeco_protocol::run::RunProgress;
+use codeco_protocol::sources::{Need, Needs};
 use codeco_protocol::units::WallTime;
 
 use super::*;
@@ -42,6 +44,31 @@ fn finished_job_survives_node_loss_and_reruns_only_when_changed() {
         "{sent:?}"
     );
     assert_eq!(find_reserve(&harness.receive(HOME, job_offer(&harness, 2, None))).unwrap().0, N2);
+}
+
+#[test]
+fn adopter_that_repeats_a_returned_assignment_learns_of_its_run_only_if_the_source_is_the_same() {
+    for (source, has_run) in [("1", true), ("2", false)] {
+        let for_source = |id: &str| {
+            workloads::Workload::of_app(1).with(|it| {
+                it.spec.restart = RestartPolicy::OnFailure;
+                it.context.demands.adopt_after = Some(Micros::from_secs(60));
+                let need =
+                    Need { class: "meter".into(), id: Some(id.into()), preferred: true, ..Need::default() };
+                it.spec.extensions.set(&Needs { list: vec![need] }).unwrap();
+            })
+        };
+        let mut harness = Harness::with_nodes();
+        let (node, token) = find_reserve(&for_source("1").offer(&mut harness)).unwrap();
+        run_to_finish(&mut harness, (node, token));
+        for_source("1").recall(&mut harness);
+        harness.send_closed(node, token, ClosedReason::Stopped);
+
+        let adopted =
+            for_source(source).with(|it| it.epoch = Epoch { number: EPOCH.number + 1, owner: MemberId(8) });
+        let [(_, returned)] = adopted.offer(&mut harness).try_into().unwrap();
+        assert_eq!(returned.into_parts().1.get::<RunProgress>().unwrap().is_some(), has_run);
+    }
 }
 
 #[test]
