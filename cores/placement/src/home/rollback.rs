@@ -146,6 +146,13 @@ impl Home {
             (Some(running), None) if app.is_up_to_date_in(service, &held.cluster, running) => {
                 running.min(newest)
             }
+            // A newer generation would replace the copy even if the reason for the pick had ended.
+            (Some(running), Some(_))
+                if app.is_left_alone(service, &held.cluster, running)
+                    && app.unconfirmed_rollback(service, held).is_none() =>
+            {
+                running
+            }
             // A leader whose replica fits nowhere would take the failed version without permission.
             (Some(_), None) if app.has_failed_version(service) => KEEP_VERSION,
             _ => newest,

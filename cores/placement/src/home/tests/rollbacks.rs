@@ -183,3 +183,15 @@ fn home_that_has_met_another_has_its_rollback_confirmed_again() {
     fleet.run(12);
     assert_eq!(fleet.each(|held| held.rollback), confirmed);
 }
+
+#[test]
+fn drain_does_not_update_a_replica_that_a_rollback_has_left_alone() {
+    let mut fleet = Fleet::running(1, manifest(1, "replicas: 1"));
+    fleet.full = vec![0];
+    fleet.apply(manifest(2, "replicas: 1"));
+    fleet.apply(manifest(1, "replicas: 1"));
+    fleet.change(0, |held| held.leaving = DrainOutlook::MovableInCluster);
+    fleet.run(1);
+    // A newer generation would replace the copy even if the drain had ended by the time that this offer arrives.
+    assert_eq!(fleet.each(|held| held.offered), [(1, ReplacePolicy::StopFirst)]);
+}
