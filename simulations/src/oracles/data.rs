@@ -64,6 +64,11 @@ impl Data {
         Ok(())
     }
 
+    /// Notes that an operator has declared these nodes' cluster lost, also with the data of replicas that do not run.
+    pub(crate) fn note_lost(&mut self, hosts: std::ops::Range<usize>) {
+        self.last_ready.retain(|_, (host, _)| !hosts.contains(host));
+    }
+
     fn note_ready_copies(&mut self, scene: &impl Scene) {
         for (host, process) in scene.copies().filter(|(_, it)| !it.stopping && has_data(&it.workload.spec)) {
             let copy = &process.workload;

@@ -240,6 +240,7 @@ impl World {
             oracle.note_lost_cluster(cluster);
         }
         self.lose_site(cluster)?;
+        self.shared.oracles.data.note_lost(self.hosts_of(cluster));
         let name = self.clusters[cluster].name.clone();
         self.command_home(SECOND_HOME, |home, now, out| home.cluster_lost(now, &name, out))?;
         Ok(Effect::Given)
