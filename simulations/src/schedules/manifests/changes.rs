@@ -21,7 +21,7 @@ use crate::generator::sites::{CANARY, TIER_LABEL};
 use crate::generator::{Habit, Sight};
 use crate::operations::{Environment, Weather};
 use crate::oracles::Fate;
-use crate::places::{Place, Room, Scene, Spot};
+use crate::places::{Place, Room, Scene, Spot, has_claim};
 use crate::schedules::world::World;
 
 /// Time after an order within which the moves that it causes have begun.
@@ -254,8 +254,10 @@ impl World {
 
     /// Checks that replicas which are added do not cancel a soak that users have been told of.
     pub(super) fn check_soak(&mut self) -> Result<(), Violation> {
-        // A copy that moves, for its source or for any other reason, must soak again.
-        let may_move = self.setting.sources.is_some() || self.history.disturbed_at.is_some();
+        // A copy that moves, for its source, its volume claim or any other reason, must soak again.
+        let may_lack_claim = self.owned_apps().any(|(.., app)| has_claim(&app.spec.services[0].spec));
+        let may_move =
+            self.setting.sources.is_some() || self.history.disturbed_at.is_some() || may_lack_claim;
         if self.setting.habit != Some(Habit::Growing)
             || self.shared.setup.weather != Weather::Calm
             || may_move
