@@ -3,6 +3,7 @@
 
 pub(crate) mod alarm;
 pub(crate) mod clock;
+pub(crate) mod counts;
 pub(crate) mod exemption;
 pub(crate) mod invariant;
 pub(crate) mod log;

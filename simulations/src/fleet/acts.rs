@@ -39,7 +39,7 @@ impl World {
                     return Ok(());
                 }
                 let mut rng = fastrand::Rng::with_seed(*lot);
-                self.counts.faults.add(*kind);
+                self.counts.faults.count(*kind);
                 self.log.line(self.now, format_args!("fault {kind:?}"));
                 self.inject_fault(*kind, &mut rng)
             }
@@ -352,9 +352,7 @@ impl World {
                 &[Fate::FalselyDeclaredLost],
             );
         }
-        self.command_all_homes(|home, now, out| {
-            home.cluster_lost(now, &name, out);
-        })?;
+        self.command_all_homes(|home, now, out| _ = home.cluster_lost(now, &name, out))?;
         self.log.line(self.now, format_args!("operator says {name} is lost"));
         Ok(())
     }

@@ -5,6 +5,7 @@ use std::fmt;
 
 use super::scenario::{FaultKind, Scenario};
 use super::world::World;
+use crate::engine::counts::counts;
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::{Drawn, Sight};
 
@@ -13,8 +14,14 @@ use crate::generator::{Drawn, Sight};
 pub struct FaultCounts(BTreeMap<FaultKind, u64>);
 
 impl FaultCounts {
-    pub(crate) fn add(&mut self, kind: FaultKind) {
+    pub(crate) fn count(&mut self, kind: FaultKind) {
         *self.0.entry(kind).or_default() += 1;
+    }
+
+    fn add(&mut self, other: &Self) {
+        for (kind, count) in other.iter() {
+            *self.0.entry(kind).or_default() += count;
+        }
     }
 
     /// Returns the number of faults of each kind.
@@ -23,57 +30,19 @@ impl FaultCounts {
     }
 }
 
-macro_rules! counts {
-    ($($(#[$doc:meta])* $name:ident: $label:literal,)*) => {
-        /// Event counters of one run or of many.
-        #[derive(Debug, Clone, PartialEq, Eq, Default)]
-        pub struct Counts {
-            /// Faults by kind.
-            pub faults: FaultCounts,
-            /// The fields and orders that were drawn, with `users.manifests`.
-            pub drawn: Drawn,
-            $($(#[$doc])* pub $name: u64,)*
-        }
-
-        impl Counts {
-            /// Names of all counters.
-            pub const NAMES: &[&str] = &[$(stringify!($name),)*];
-
-            /// Returns the counter with this name.
-            #[must_use]
-            pub fn called(&self, name: &str) -> Option<u64> {
-                match name {
-                    $(stringify!($name) => Some(self.$name),)*
-                    _ => None,
-                }
-            }
-
-            /// Adds the counters of another run.
-            pub fn add(&mut self, other: &Counts) {
-                for (kind, count) in other.faults.iter() {
-                    *self.faults.0.entry(kind).or_default() += count;
-                }
-                self.drawn.add(&other.drawn);
-                $(self.$name += other.$name;)*
-            }
-
-            /// Returns each counter with its label.
-            #[must_use]
-            pub fn lines(&self) -> Vec<(String, u64)> {
-                let faults = self.faults.iter().map(|(kind, count)| (format!("faults: {kind:?}"), count));
-                let mut lines: Vec<(String, u64)> = faults.collect();
-                $(lines.push(($label.to_owned(), self.$name));)*
-                if self.drawn.has_manifests() {
-                    lines.extend(self.drawn.choices());
-                }
-                lines.extend(self.drawn.checks.lines());
-                lines
-            }
-        }
-    };
-}
-
 impl Counts {
+    /// Returns each counter with its label.
+    #[must_use]
+    pub fn lines(&self) -> Vec<(String, u64)> {
+        let faults = self.faults.iter().map(|(kind, count)| (format!("faults: {kind:?}"), count));
+        let mut lines: Vec<(String, u64)> = faults.chain(self.labelled()).collect();
+        if self.drawn.has_manifests() {
+            lines.extend(self.drawn.choices());
+        }
+        lines.extend(self.drawn.checks.lines());
+        lines
+    }
+
     /// Adds what the shared operations and oracles have counted, at the end of a run.
     pub(crate) fn complete(&mut self, drawn: &Drawn) {
         self.runs_completed = drawn.sightings(Sight::RunCompleted);
@@ -124,13 +93,16 @@ impl fmt::Display for Counts {
 }
 
 counts! {
+    {
+        /// Faults by kind.
+        faults: FaultCounts,
+        /// The fields and orders that were drawn, with `users.manifests`.
+        drawn: Drawn,
+    }
     /// Events handled.
     events: "events",
-    /// Connections made.
     connections: "connections made",
-    /// Control messages sent.
     sent: "control messages sent",
-    /// Control messages delivered.
     delivered: "control messages delivered",
     /// Control messages dropped for lack of a connection.
     undelivered: "control messages without a way",
@@ -150,15 +122,11 @@ counts! {
     deaths: "members called dead by another",
     /// Members that noticed that they were cut off.
     cut_offs: "members that noticed to be cut off",
-    /// Processes killed.
     crashes: "processes killed",
-    /// Leads killed.
     lead_crashes: "leads killed",
-    /// Hubs killed.
     hub_crashes: "hubs killed",
     /// Processes killed between two outputs of one step.
     crashes_amid_outputs: "processes killed amid the outputs of a step",
-    /// Machines rebooted.
     reboots: "machines rebooted",
     /// Journals lost.
     disk_losses: "disks lost",
@@ -170,21 +138,15 @@ counts! {
     heard_after_sync: "inputs that waited for a sync",
     /// Records that could not be written.
     writes_refused: "writes refused by a full disk",
-    /// Journals compacted.
     compactions: "journals compacted",
-    /// Applications applied.
     applied: "applications applied",
     /// Users that moved to another place.
     hand_overs: "moves of users",
-    /// Applications changed.
     changed: "applications changed",
-    /// Applications scaled.
     scaled: "applications scaled",
-    /// Applications deleted.
     deleted: "applications deleted",
     /// Applications permanently removed.
     removed: "applications removed",
-    /// Nodes cordoned or drained.
     drains: "nodes cordoned or drained",
     /// Commits of nodes that reached their lead.
     placements: "placements",
@@ -194,17 +156,12 @@ counts! {
     migrations: "moves to another cluster",
     /// Terms begun by a lead that already knew of nodes.
     takeovers: "takeovers",
-    /// Leads succeeded by another member.
     successions: "leads succeeded by another member",
-    /// Voters admitted.
     voters_added: "voters admitted",
-    /// Voters removed.
     voters_removed: "voters removed",
     /// Running copies that a lead did not know of and kept.
     taken_over: "copies found running and kept",
-    /// Nodes waited out.
     nodes_lost: "nodes waited out",
-    /// Nodes that came back.
     nodes_back: "nodes that came back",
     /// Brakes engaged by a lead that lost contact with most of its nodes at once.
     brakes_engaged: "brakes of leads engaged",
@@ -222,15 +179,11 @@ counts! {
     clusters_lost: "replicas whose home lost their cluster",
     /// Replicas reduced from two copies to one after a reconnect.
     reconciled: "reconnects that brought two copies back to one",
-    /// Applications adopted.
     adopted: "applications adopted",
-    /// Homes that gave an application up.
     gave_up: "homes that gave an application up",
     /// Mandates recalled.
     recalls: "mandates asked back",
-    /// Mandates handed back.
     handed_back: "mandates handed back",
-    /// Copies stopped by the guard.
     guard_kills: "copies stopped by the guard",
     /// Runs of jobs that have succeeded.
     runs_completed: "runs completed",
@@ -242,7 +195,6 @@ counts! {
     copies_with_data: "copies with data started",
     /// Copies that a node has refused because it lacks their claim.
     claims_refused: "copies refused for a missing claim",
-    /// Jumps of wall clocks.
     clock_jumps: "jumps of wall clocks",
     /// Orders about a drain that a home on an agent has learnt only from a hub's fact.
     drains_heard: "drains of clusters learnt by gossip",

@@ -42,7 +42,6 @@ impl World {
             }
             _ => {}
         }
-        let now = self.clock(self.home_machine());
         // A schedule with a chore uses only two names, so that more requests change a running application.
         let name_count = if self.chores.kind.is_some() { 2 } else { NAMES.len() };
         let name: AppName = plain::label(NAMES[self.rng.usize(0..name_count)]);
@@ -50,8 +49,7 @@ impl World {
         let wall = self.wall();
         let choice = self.rng.u8(0..8);
         let fresh = self.new_app(&name);
-        let Some(home) = &mut self.home.home else { return Ok(()) };
-        let mut out = Vec::new();
+        let Some(home) = &self.home.home else { return Ok(()) };
         let existing = home.find(&namespace, &name).map(|(_, app)| app.spec.clone());
         // An unknown name is applied. Otherwise `choice` selects: 0 and 1 delete, 2 to 4 scale, 5 to 7 change
         // the spec. With `ChangedPolicy`, 3 to 7 switch the partition policy instead.
@@ -61,11 +59,11 @@ impl World {
                 fresh
             }
             (Some(_), 0..=1) => {
-                if home.delete(now, &namespace, &name, &mut out).is_ok() {
-                    self.counts.deleted += 1;
-                }
+                self.counts.deleted += 1;
                 self.log.line(self.now, format_args!("user deletes {name}"));
-                return self.execute_home_outputs_or_crash(out);
+                return self
+                    .command_home(FIRST_HOME, |home, now, out| home.delete(now, &namespace, &name, out))
+                    .map(drop);
             }
             (Some(mut spec), 3..) if self.chores.kind == Some(Chore::ChangedPolicy) => {
                 self.counts.policy_changes += 1;
@@ -92,9 +90,9 @@ impl World {
                 spec
             }
         };
-        let applied = home.apply(now, wall, spec, &mut out);
+        let applied = self.command_home(FIRST_HOME, |home, now, out| home.apply(now, wall, spec, out))?;
         self.log.line(self.now, format_args!("user applies {name}: {applied:?}"));
-        self.execute_home_outputs_or_crash(out)
+        Ok(())
     }
 
     /// An operator cordons, drains or uncordons a random node.

@@ -11,8 +11,10 @@ use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::units::Micros;
 
 use crate::engine::invariant::Violation;
+use crate::operations::Environment;
 use crate::oracles::Restore;
 use crate::places::Scene;
+use crate::schedules::environment::FIRST_HOME;
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
@@ -242,11 +244,9 @@ impl World {
                 self.cut_both_ways(node, self.home_machine(), span);
             }
         }
-        let (now, mut out) = (self.clock(self.home_machine()), Vec::new());
-        let Some(home) = &mut self.home.home else { return Ok(()) };
-        self.counts.lost_sites += 1;
-        home.cluster_lost(now, &self.clusters[cluster].name, &mut out);
-        self.execute_home_outputs_or_crash(out)
+        let name = self.clusters[cluster].name.clone();
+        self.counts.lost_sites += u64::from(self.home.home.is_some());
+        self.command_home(FIRST_HOME, |home, now, out| home.cluster_lost(now, &name, out)).map(drop)
     }
 
     /// Takes a snapshot of the first cluster's disks, or restores it if there is one.

@@ -2,55 +2,34 @@
 
 use std::fmt;
 
-macro_rules! counts {
-    ($($(#[$doc:meta])* $name:ident: $label:literal,)*) => {
-        /// Event counters of one run or of many.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-        pub struct Counts {
-            $($(#[$doc])* pub $name: u64,)*
-        }
+use crate::engine::counts::counts;
 
-        impl Counts {
-            /// Adds the counters of another run.
-            pub fn add(&mut self, other: &Counts) {
-                $(self.$name += other.$name;)*
-            }
+impl Counts {
+    /// Returns the labels of counters that are zero. A set of runs proves nothing about an event that never occurred
+    /// in it.
+    #[must_use]
+    pub fn missing(&self) -> Vec<String> {
+        self.labelled().filter(|(_, count)| *count == 0).map(|(label, _)| label).collect()
+    }
+}
 
-            /// Each count with its label.
-            #[must_use]
-            pub fn lines(&self) -> Vec<(&'static str, u64)> {
-                vec![$(($label, self.$name),)*]
-            }
-
-            /// Returns the labels of counters that are zero. A set of runs proves nothing about an event that
-            /// never occurred in it.
-            #[must_use]
-            pub fn missing(&self) -> Vec<&'static str> {
-                self.lines().into_iter().filter(|(_, count)| *count == 0).map(|(label, _)| label).collect()
-            }
-        }
-
-        impl fmt::Display for Counts {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                $(writeln!(f, "{:>12}  {}", self.$name, $label)?;)*
-                Ok(())
-            }
-        }
-    };
+impl fmt::Display for Counts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.labelled().try_for_each(|(label, count)| writeln!(f, "{count:>12}  {label}"))
+    }
 }
 
 counts! {
+    {}
     /// Events handled.
     events: "events",
     /// Looks of a failure detector that found its own node leading at rest.
     leads_at_rest: "leads seen at rest",
-    /// Messages delivered.
     delivered: "messages delivered",
     /// Messages the network lost.
     lost: "messages lost",
     /// Messages the network repeated.
     repeated: "messages repeated",
-    /// Messages delayed by seconds.
     delayed: "messages delayed by seconds",
     /// Messages dropped at a cut link.
     cut: "messages stopped by a cut link",
@@ -68,29 +47,20 @@ counts! {
     elector_crashes: "elector crashes",
     /// Electors killed while they led.
     lead_crashes: "lead crashes",
-    /// Leads succeeded by another member.
     successions: "leads succeeded by another member",
-    /// Voters admitted.
     voters_added: "voters admitted",
-    /// Voters removed.
     voters_removed: "voters removed",
     /// Homes killed.
     home_crashes: "home crashes",
     /// Links cut in one direction.
     one_way_cuts: "links cut one way",
-    /// Links cut.
     two_way_cuts: "links cut both ways",
     /// Machines cut off from all others.
     isolations: "machines isolated",
-    /// Journals compacted.
     compactions: "journals compacted",
-    /// Applications applied.
     applied: "applications applied",
-    /// Applications changed.
     changed: "applications changed",
-    /// Applications scaled.
     scaled: "applications scaled",
-    /// Applications deleted.
     deleted: "applications deleted",
     /// Applications permanently removed.
     removed: "applications removed",
@@ -104,9 +74,7 @@ counts! {
     takeovers: "takeovers",
     /// Running copies that a lead did not know of and kept.
     unknown_copies_kept: "adoptions",
-    /// Nodes waited out.
     nodes_lost: "nodes waited out",
-    /// Nodes that came back.
     nodes_back: "nodes that came back",
     /// Brakes engaged by a lead that lost contact with most of its nodes at once.
     brakes_engaged: "brakes engaged",
@@ -114,7 +82,6 @@ counts! {
     brake_held: "steps with a replica held by a brake",
     /// Brakes that ended because enough nodes were back.
     brakes_ended: "brakes ended by return",
-    /// Brakes that an operator released.
     brakes_released: "brakes released by an operator",
     /// Obsolete copies ordered to stop.
     revocations: "copies revoked",
@@ -138,7 +105,6 @@ counts! {
     links_full: "steps with a link that had no room for a channel",
     /// Mandates recalled.
     recalls: "recalls",
-    /// Mandates handed back.
     handed_back: "mandates handed back",
     /// Replicas stopped by the guard.
     guard_kills: "copies stopped by the guard",

@@ -35,7 +35,7 @@ impl Batch {
     #[must_use]
     pub fn missing(&self) -> Vec<String> {
         match self.draw {
-            Draw::Workloads => self.counts.missing().into_iter().map(str::to_owned).collect(),
+            Draw::Workloads => self.counts.missing(),
             Draw::Manifests => self.drawn.missing(),
         }
     }
