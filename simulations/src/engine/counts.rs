@@ -32,7 +32,8 @@ macro_rules! counts {
                 $(self.$name += other.$name;)*
             }
 
-            fn labelled(&self) -> impl Iterator<Item = (String, u64)> {
+            /// Returns each counter with its label.
+            pub fn labelled(&self) -> impl Iterator<Item = (String, u64)> {
                 [$(($label.to_owned(), self.$name),)*].into_iter()
             }
         }

@@ -64,8 +64,7 @@ pub(super) fn run(arguments: &SimulateArgs, session: &mut Session<'_>) -> Result
     };
     let (counts, drawn, digest) = result.map_err(|failure| violation_failure(session, &failure))?;
     let digest = format!("{digest:016x}");
-    let mut lines: Vec<_> =
-        counts.lines().into_iter().map(|(label, count)| (label.to_owned(), count)).collect();
+    let mut lines: Vec<_> = counts.labelled().collect();
     if draw == Draw::Manifests {
         lines.extend(drawn.lines());
     }
