@@ -192,7 +192,13 @@ impl Home {
             }
             // The rollout has abandoned this update for the sake of a drain.
             (Some(running), Some(pick)) => {
-                pick.generation == KEEP_VERSION && running >= newest.spec.generation
+                let is_after_last_good = app
+                    .last_good
+                    .get(key.0.as_str())
+                    .is_some_and(|good| running > good.service.spec.generation);
+                let is_given_up =
+                    running >= newest.spec.generation || (is_after_last_good && held.is_broken(&newest.spec));
+                pick.generation == KEEP_VERSION && is_given_up
             }
             (None, Some(_)) | (Some(_), None) => false,
         };

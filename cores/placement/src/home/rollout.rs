@@ -230,7 +230,8 @@ impl Planner<'_> {
         // With waves, a cluster that is off uses no slot. Nor does a copy of a bad version that waits for a later
         // wave; it keeps its pick, by which it is repaired even outside its window.
         let is_off = !is_reachable && app.has_waves(service);
-        let awaits_wave = matches!(clearance, Clearance::Withheld(_)) && !home.is_leaving(held);
+        let awaits_wave = matches!(clearance, Clearance::Withheld(_))
+            && (!home.is_leaving(held) || held.is_broken(&service.spec));
 
         if let Some(pick) = pick
             && !is_off

@@ -1,6 +1,6 @@
 //! Tests of rollouts whose version `v2` never becomes ready.
 
-use codeco_protocol::api::RolloutPhase;
+use codeco_protocol::api::{GROUP_LABEL, RolloutPhase};
 
 use super::simulated_fleet::{Fleet, manifest, per_cluster};
 use super::*;
@@ -240,4 +240,27 @@ fn serving_original_is_kept_over_a_newer_replacement_that_is_broken() {
     fleet.run(30);
     let entry = fleet.app().replica(&replica(0).service, 0).unwrap();
     assert_eq!((&entry.mandate.as_ref().unwrap().cluster, entry.lost.len()), (&fleet.clusters[0].name, 0));
+}
+
+#[test]
+fn broken_replica_that_must_move_gets_the_last_good_version_and_holds_up_no_earlier_wave() {
+    let waves = |first| {
+        format!(
+            "replicas: 2, rollout: {{waves: [{{group: {first}}}, 100%], soak: 10s, progressDeadline: 15s}}"
+        )
+    };
+    let mut fleet = Fleet::running(2, manifest(1, &waves("red")));
+    fleet.set_label(0, GROUP_LABEL, "red");
+    fleet.set_label(1, GROUP_LABEL, "blue");
+    fleet.run(12);
+    fleet.set_phase(0, 2, RunPhase::Starting);
+    fleet.apply(manifest(2, &waves("red")));
+    fleet.run(120);
+    fleet.mute = vec![0, 1];
+    fleet.apply(manifest(3, &waves("blue")));
+    fleet.change(0, |held| held.leaving = DrainOutlook::MovableInCluster);
+    fleet.mute.clear();
+    fleet.run(5);
+    assert_eq!(fleet.each(|held| held.offered.0), [1, 3]);
+    assert_eq!(fleet.versions()[1], 3);
 }
