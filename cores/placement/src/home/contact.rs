@@ -332,8 +332,13 @@ impl Home {
             }
         };
         let (winner, loser) = if original_stays { (original, replacement) } else { (replacement, original) };
-        let is_decided =
-            self.is_serving(winner) || (has_failed(winner) && has_failed(loser)) || blocks_repair(loser);
+        // Neither will serve, and the newer version may fit only in the cluster that the loser occupies.
+        let both_await_update =
+            [winner, loser].into_iter().all(|held| held.is_broken(&service.spec) && is_not_newest(held));
+        let is_decided = self.is_serving(winner)
+            || (has_failed(winner) && has_failed(loser))
+            || blocks_repair(loser)
+            || both_await_update;
         is_decided.then(|| (id_and_cluster(winner), id_and_cluster(loser)))
     }
 }

@@ -264,3 +264,22 @@ fn broken_replica_that_must_move_gets_the_last_good_version_and_holds_up_no_earl
     assert_eq!(fleet.each(|held| held.offered.0), [1, 3]);
     assert_eq!(fleet.versions()[1], 3);
 }
+
+#[test]
+fn of_two_broken_copies_only_one_stays_once_there_is_a_newer_version() {
+    let placement = "replicas: 1, lostAfter: 5s";
+    let mut fleet = Fleet::running(2, manifest(1, placement));
+    fleet.set_phase(0, 1, RunPhase::Starting);
+    fleet.set_phase(1, 1, RunPhase::Starting);
+    fleet.disconnect(0);
+    fleet.run(120);
+    fleet.clusters[0].reachable = true;
+    fleet.feed(HomeInput::Clusters(fleet.clusters.clone()));
+    fleet.run(120);
+    assert_eq!(fleet.versions(), [1, 1]);
+    // The cluster of the original may be the only one with room for the new version.
+    fleet.full = vec![1];
+    fleet.apply(manifest(2, placement));
+    fleet.run(30);
+    assert_eq!(fleet.versions().len(), 1);
+}
