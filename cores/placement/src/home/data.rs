@@ -262,11 +262,10 @@ impl Home {
         else {
             return;
         };
-        // A home that has restarted cannot tell whether an outdated version had the service's volumes.
+        // A home that has restarted cannot tell whether a copy has served, or whether its version had the volumes.
         let service = app.and_then(|app| app.service(&replica.service));
-        let may_have_data = entry.data == DataCluster::Unknown
-            && held.readiness.has_served()
-            && service.is_some_and(ServiceSpec::stays_with_data);
+        let may_have_data =
+            entry.data == DataCluster::Unknown && service.is_some_and(ServiceSpec::stays_with_data);
         if may_have_data || entry.data == DataCluster::In(held.cluster.clone()) {
             let extension = Extension::of(&RecalledWithData { mandate: mandate.0 });
             let change =

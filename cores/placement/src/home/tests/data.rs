@@ -284,3 +284,13 @@ fn recalled_replica_waits_for_the_cluster_of_its_data_also_after_a_restart_of_it
         assert_eq!(offers(&restarted.bid_for_a_while(asked)), []);
     }
 }
+
+#[test]
+fn replica_that_a_restarted_home_recalls_before_it_is_ready_again_waits_for_its_cluster() {
+    let mut fixture = Fixture::from_journal(Fixture::with_data(DataPolicy::Stay).journal);
+    fixture.apply(with_claim(0, DataPolicy::Stay));
+    fixture.return_mandate(EAST, 0);
+    fixture.drain_east();
+    let asked = fixture.apply(with_claim(1, DataPolicy::Stay));
+    assert_eq!(offers(&fixture.bid_for_a_while(asked)), []);
+}
