@@ -5,7 +5,7 @@ use std::fmt::{self, Write};
 use std::io::Write as _;
 
 use codeco_protocol::election::ElectionMessage;
-use codeco_protocol::messages::ControlMessage;
+use codeco_protocol::messages::{ControlMessage, WaitsFor};
 use codeco_protocol::usage::Promises;
 
 /// Number of lines kept for a failure report.
@@ -94,6 +94,12 @@ impl fmt::Display for Brief<'_> {
                 let (message, fields) = self.0.clone().into_parts();
                 write!(f, "{}", Brief(&message))?;
                 fields.get::<Promises>().ok().flatten().map_or(Ok(()), |promises| write!(f, " {promises:?}"))
+            }
+            M::Extended(_)
+                if matches!(self.0.plain(), M::Accepted { .. })
+                    && let Ok(Some(wait)) = self.0.clone().into_parts().1.get::<WaitsFor>() =>
+            {
+                write!(f, "{:?}, because {}", self.0.plain(), wait.reason)
             }
             M::Holds { .. }
             | M::RequestBackup { .. }
