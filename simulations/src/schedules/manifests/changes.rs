@@ -269,9 +269,12 @@ impl World {
         });
         let before = std::mem::replace(&mut self.history.rollout, rollout.clone());
         let Some((before, now)) = before.zip(rollout) else { return Ok(()) };
+        let has_site = |state| now.sites.iter().any(|site| site.state == state);
         let is_cancelled = (before.phase, now.phase) == (RolloutPhase::Soaking, RolloutPhase::Waiting)
             && before.wave == now.wave
-            && now.sites.iter().any(|site| site.state == SiteState::Unready);
+            && has_site(SiteState::Unready)
+            // After its last soak, a rollout waits for closed windows.
+            && !(now.wave == now.waves && has_site(SiteState::Closed));
         check(!is_cancelled, Invariant::Waves, || format!("{now:?} follows {before:?}"))
     }
 
