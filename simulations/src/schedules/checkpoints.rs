@@ -60,6 +60,8 @@ impl Checkpoints {
             .acknowledged
             .get(replica)
             .copied()
+            // Two homes may each have assigned the replica, and the earlier assignment may be the one that stays.
+            .filter(|author| author.epoch <= token.epoch)
             .filter(|author| !oracles.history.is(Fate::Lost, replica, author.mandate));
         self.acknowledged_at_commit.entry((replica.clone(), token)).or_insert(acknowledged);
     }
