@@ -113,7 +113,8 @@ impl Data {
             }
         }
         let mut since = history.specs(replica.app).iter().filter(|(it, _)| *it >= last.spec.generation);
-        let has_checkpoint = S::HAS_CHECKPOINTS && last.spec.partition == PartitionPolicy::Fence;
+        let has_checkpoint = S::HAS_CHECKPOINTS
+            && (last.spec.partition == PartitionPolicy::Fence || copy.spec.checkpoint.is_some());
         let may_leave = is_lost
             // A selector that excludes the node is its owner's word.
             || scene.service_of(replica).is_none_or(|service| !scene.is_selected(last_host, service))
