@@ -1,7 +1,7 @@
 //! The judgements about the sources that copies have and could have.
 
 use codeco_placement::lead::{Lead, Mandate};
-use codeco_protocol::sources::{BoundSource, Need, SourceHold};
+use codeco_protocol::sources::{BoundSource, Need, SourceHold, SourceState};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use super::{Judged, Place, Room, Scene, Spot, has_data};
@@ -79,11 +79,15 @@ fn has_sources_beside(
 }
 
 impl<S: Scene> Judged<'_, S> {
-    /// Returns `true` for the copy of a source that its node has lost. It keeps its replica for longer than a run lasts.
+    /// Returns `true` for the copy of a source that its node has lost, or that is stale on a selected node. It keeps
+    /// its replica for longer than a run lasts.
     pub(super) fn keeps_lost_source(&self, host: usize, copy: &Workload) -> bool {
         let Spot::Source(class, id) = self.scene.place_of(host, copy).spot else { return false };
+        let Some(sources) = self.scene.sources() else { return false };
+        let mut selected = self.scene.hosts().filter(|other| self.scene.is_selected(*other, self.service));
         self.service.spec.each() == copy.spec.each()
-            && self.scene.sources().is_some_and(|sources| !sources.is_fresh(host, class, id))
+            && (!sources.is_fresh(host, class, id)
+                || selected.any(|other| sources.is_seen_as(SourceState::Stale, other, class, id)))
     }
 
     /// Returns `true` if the home may leave a copy without its source, for which its own cluster has no place.

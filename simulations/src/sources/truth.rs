@@ -167,8 +167,12 @@ impl Sources {
 
     /// Returns `true` if a node can truly use a source now.
     pub(crate) fn is_fresh(&self, host: usize, class: &str, id: &str) -> bool {
+        self.is_seen_as(SourceState::Fresh, host, class, id)
+    }
+
+    pub(crate) fn is_seen_as(&self, state: SourceState, host: usize, class: &str, id: &str) -> bool {
         self.all.iter().any(|source| {
-            (source.class.name, source.id, source.state) == (class, id, SourceState::Fresh)
+            (source.class.name, source.id, source.state) == (class, id, state)
                 && self.is_within_reach(source, host)
         })
     }
