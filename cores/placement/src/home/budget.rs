@@ -16,6 +16,8 @@ pub(super) enum Health {
     Serving,
     /// The copy may serve soon without any help, as after a failover.
     Starting,
+    /// Like `Starting`, in the last good version.
+    StartingLastGood,
     /// The copy has failed, is stuck or has no node.
     Broken,
 }
@@ -106,6 +108,10 @@ impl Budget {
                 // The copy may just be starting in the last good version.
                 if has_failed && candidate.is_outdated && !is_serving {
                     return Err(RolloutWait::Retry);
+                }
+                // It would be stopped first, whereas a serving copy may overlap with the unproven version.
+                if candidate.is_outdated && candidate.health == Health::StartingLastGood && !is_trusted {
+                    return Err(RolloutWait::Start);
                 }
                 // A `fence` copy cannot overlap with its replacement.
                 if is_serving && service.spec.partition == PartitionPolicy::Fence && !may_stop {

@@ -138,6 +138,12 @@ impl App {
         self.last_good.values().map(LastGood::service)
     }
 
+    pub(super) fn is_last_good(&self, service: &ServiceSpec, generation: u64) -> bool {
+        self.last_good
+            .get(service.name.as_str())
+            .is_some_and(|good| good.service.spec.generation == generation)
+    }
+
     /// Returns `true` if the rollout of the service's newest version has stalled or failed.
     pub(super) fn has_failed_version(&self, service: &ServiceSpec) -> bool {
         self.failed_rollout(service).is_some()

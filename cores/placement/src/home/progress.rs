@@ -45,6 +45,8 @@ pub enum RolloutWait {
     Node,
     /// It is pinned to a cordoned node.
     Cordon,
+    /// It is starting in the last good version, and the newest one is unproven.
+    Start,
     /// Other replicas have all slots.
     Slot,
     /// A copy of the newest generation was ready and no longer is.
@@ -80,6 +82,7 @@ impl fmt::Display for RolloutWait {
             Self::Node => "for its node",
             Self::Cordon => "until its node is uncordoned",
             Self::Source => "until its source is back",
+            Self::Start => "until it has started in its present version",
             Self::Slot => "until the replicas that are being replaced are ready",
             Self::Relapse => "until the copies of the new version are ready again",
             Self::Budget => "until maxUnavailable allows it to stop",

@@ -283,3 +283,14 @@ fn of_two_broken_copies_only_one_stays_once_there_is_a_newer_version() {
     fleet.run(30);
     assert_eq!(fleet.versions().len(), 1);
 }
+
+#[test]
+fn replica_that_starts_in_the_last_good_version_is_updated_only_once_it_serves() {
+    let mut fleet = Fleet::running(1, manifest(1, "replicas: 1"));
+    fleet.set_phase(0, 1, RunPhase::Starting);
+    fleet.apply(manifest(2, "replicas: 1"));
+    assert_eq!((fleet.versions(), fleet.waits()), (vec![1], vec![(0, RolloutWait::Start)]));
+    fleet.set_phase(0, 1, RunPhase::Ready);
+    fleet.run(1);
+    assert_eq!(fleet.versions(), [2]);
+}
