@@ -294,3 +294,21 @@ fn replica_that_starts_in_the_last_good_version_is_updated_only_once_it_serves()
     fleet.run(1);
     assert_eq!(fleet.versions(), [2]);
 }
+
+#[test]
+fn replica_that_an_earlier_update_has_left_without_a_node_is_repaired_before_its_wave() {
+    let placement = |first| {
+        format!(
+            "replicas: 2, partitionPolicy: fence, rollout: {{waves: [{{group: {first}}}, 100%], soak: 10s}}"
+        )
+    };
+    let mut fleet = Fleet::running(2, manifest(1, &placement("red")));
+    fleet.set_label(0, GROUP_LABEL, "red");
+    fleet.set_label(1, GROUP_LABEL, "blue");
+    fleet.run(12);
+    fleet.set_phase(0, 2, RunPhase::Waiting);
+    fleet.apply(manifest(2, &placement("red")));
+    fleet.apply(manifest(3, &placement("blue")));
+    fleet.run(60);
+    assert_eq!(fleet.versions(), [3, 3]);
+}

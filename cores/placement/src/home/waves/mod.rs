@@ -190,13 +190,15 @@ impl Home {
         let run = app.waves.runs.get(&service.name);
         let is_admitted = |run: &Run| run.sites.get(&held.cluster).is_some_and(|site| site.is_admitted);
         let is_halted = run.is_some_and(|run| run.halt.is_some());
+        let lacks_successor =
+            held.phase == Some(RunPhase::Waiting) && held.rolling.is_some_and(|pick| pick.stop_first);
         if app.unconfirmed_rollback(service, held).is_some() {
             // This only takes back what the lead was permitted before.
             Clearance::Given
         } else if self.awaits_window(app, service, held) {
             Clearance::Withheld(RolloutWait::Window)
         } else if run.is_some_and(|run| run.awaits_repair)
-            && held.is_broken(&service.spec)
+            && (held.is_broken(&service.spec) || lacks_successor)
             && !service.has_failed(held)
         {
             Clearance::Given
