@@ -332,6 +332,7 @@ impl Home {
                 entry.read_overrides();
                 entry.read_ranges();
                 entry.drop_outdated_rollbacks();
+                entry.poll_reverted_overrides();
             }
             HomeRecord::Deleting { app } => {
                 if let Some(app) = self.apps.get_mut(app) {

@@ -101,6 +101,24 @@ impl App {
         }
     }
 
+    /// Makes the polls due of the copies whose cluster has just got their workload back, so that its leader learns of
+    /// that now.
+    pub(super) fn poll_reverted_overrides(&mut self) {
+        let mut due = Vec::new();
+        for service in self.spec.services.iter().filter(|service| self.has_tracks(service)) {
+            let reverted = self.mandates_of(&service.name).filter(|(_, held)| {
+                self.unchanged_since(service, &held.cluster) == service.spec.generation
+                    && self.unconfirmed_rollback(service, held).is_some()
+            });
+            due.extend(reverted.map(|(key, _)| key.clone()));
+        }
+        for key in due {
+            if let Some(held) = self.replicas.get_mut(&key).and_then(|entry| entry.mandate.as_mut()) {
+                held.ask_again = BootTime(0);
+            }
+        }
+    }
+
     /// Asks leaders to confirm rollbacks again, because another home may have offered them a withdrawn version.
     pub(super) fn forget_confirmed_rollbacks(&mut self) {
         for held in self.replicas.values_mut().filter_map(|entry| entry.mandate.as_mut()) {

@@ -138,3 +138,14 @@ fn cluster_that_scales_down_and_up_keeps_its_oldest_replicas() {
         assert_eq!(Vec::from_iter(fleet.app().wanted(&fleet.app().spec.services[0])), indices);
     }
 }
+
+#[test]
+fn cluster_learns_at_once_that_an_override_is_taken_back() {
+    let mut fleet = Fleet::running(1, manifest(1, "replicas: 2"));
+    fleet.full = vec![0];
+    fleet.apply(with_overrides("replicas: 2", "{clusters: [edge-0], containers: [{name: c, image: v2}]}"));
+    fleet.call(|home, now, out| home.apply(now, WallTime(0), manifest(1, "replicas: 2"), out)).unwrap();
+    fleet.now = fleet.now + Micros::from_millis(500);
+    fleet.feed(HomeInput::Tick);
+    assert_eq!(fleet.each(|held| held.rollback), [Some(Rollback { restored: 1, newest: 3 }); 2]);
+}
