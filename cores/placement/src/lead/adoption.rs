@@ -181,6 +181,17 @@ impl Lead {
         self.owed.get(&node).and_then(|list| list.get(replica)) == Some(&token)
     }
 
+    /// Returns `true` if a live node runs a copy that has been given up. A leader that did not begin its replacement
+    /// knows it only in this way, and may yet adopt it.
+    pub(super) fn has_running_owed_copy(&self, replica: &ReplicaId) -> bool {
+        self.owed.iter().any(|(node, copies)| {
+            let member = self.members.get(node).filter(|member| !member.lost);
+            let copy =
+                member.zip(copies.get(replica)).and_then(|(member, token)| member.copy(replica, *token));
+            copy.is_some_and(|copy| copy.phase == HeldPhase::Committed && copy.run == RunPhase::Ready)
+        })
+    }
+
     /// Returns `true` if `node` has a committed copy that this lead wants but does not count as held, and
     /// that may be adopted.
     pub(super) fn has_adoptable_copy(&self, node: NodeId) -> bool {

@@ -239,6 +239,7 @@ impl Lead {
         }
         let must_leave = self.must_leave_node(&replica);
         let is_untried = self.is_version_untried(&offer);
+        let has_owed_copy = self.has_running_owed_copy(&replica);
         let Some(mandate) = self.mandates.get_mut(&replica) else { return };
         // The permission is a policy and the token of the copy that it is for. One for an earlier copy does
         // not apply to the current one.
@@ -251,6 +252,7 @@ impl Lead {
             ReplacePolicy::Keep
         };
         let has_copy = mandate.change.outgoing.is_some()
+            || has_owed_copy
             || matches!(mandate.stage, Stage::Held(_) | Stage::Committing(_));
         // The successor of a lost copy keeps the old version, unless that fits nowhere or the job has
         // finished.

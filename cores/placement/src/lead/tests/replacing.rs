@@ -253,3 +253,21 @@ fn only_reports_about_a_drain_are_spread_over_passes() {
     assert_eq!(reports(&renew(&mut harness, N1, draining(N1), held)).len(), 32);
     assert_eq!(reports(&harness.feed(LeadInput::Tick)).len(), 2);
 }
+
+#[test]
+fn new_leader_keeps_the_version_of_a_copy_that_was_about_to_move() {
+    let mut harness = Harness::with_nodes();
+    let (node, token) = harness.place_replica(PartitionPolicy::Autonomous);
+    harness.journal.push(LeadRecord::Owed { node, replica: replica(), token });
+    let mut harness = Harness::from_journal(harness.journal);
+    let copy = HeldReplica { brief: brief(token), spec: spec(1, PartitionPolicy::Autonomous) };
+    harness.send_report(node, 0, vec![copy]);
+    harness.send_report(N2, 0, vec![]);
+    harness.feed(LeadInput::Tick);
+    let mut offer = harness.offer(1, 2, PartitionPolicy::Fence);
+    let M::Offer { replace, .. } = &mut offer else { unreachable!() };
+    *replace = ReplacePolicy::Keep;
+    harness.lead.mandates.get_mut(&replica()).unwrap().search.unplaceable_reported = true;
+    harness.receive(HOME, offer);
+    assert_eq!(harness.lead.mandates.get(&replica()).unwrap().spec.generation, 1);
+}
