@@ -118,3 +118,17 @@ fn hub_that_takes_an_application_over_becomes_its_home_and_learns_its_assignment
     assert!(matches!(sent[..], [(NEW_HOME, M::Holds { epoch: NEW_HOME_EPOCH, .. })]), "{sent:?}");
     assert_eq!(harness.send_recall(1), []);
 }
+
+#[test]
+fn replica_that_waits_for_its_update_follows_the_newest_adoption_setting() {
+    for (before, after) in [(None, Some(Micros::from_secs(10))), (Some(Micros::from_secs(10)), None)] {
+        let mut harness = Harness::with_nodes();
+        let first = workloads::Workload::of_app(1).with(|it| it.context.demands.adopt_after = before);
+        first.run(&mut harness);
+        let next = first.next_version(ReplacePolicy::Keep).with(|it| it.context.demands.adopt_after = after);
+        next.offer(&mut harness);
+        let adopter = Epoch { number: EPOCH.number + 1, owner: MemberId(8) };
+        next.with(|it| it.epoch = adopter).offer(&mut harness);
+        assert_eq!(first.state(&harness).home == adopter, after.is_some());
+    }
+}
