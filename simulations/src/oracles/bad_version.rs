@@ -68,8 +68,11 @@ impl BadVersion {
 
     /// Returns those of the first `count` replicas that have a copy which never becomes ready.
     fn broken_replicas(&self, scene: &impl Scene, count: u32) -> BTreeSet<u32> {
-        let broken = self.copies(scene).filter(|(_, process)| is_broken(&process.workload.spec));
-        broken.map(|(_, process)| process.workload.replica.index).filter(|index| *index < count).collect()
+        let has_moved =
+            |copy: &Workload| scene.assignment(&copy.replica).is_some_and(|it| it.id > copy.token.mandate);
+        let broken =
+            self.copies(scene).map(|(_, it)| &it.workload).filter(|it| is_broken(&it.spec) && !has_moved(it));
+        broken.map(|copy| copy.replica.index).filter(|index| *index < count).collect()
     }
 
     /// Checks that the version has reached no more replicas than one step of a rollout may.
