@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_placement::election::elector::Elector;
 use codeco_placement::home::HomeRecord;
-use codeco_placement::lead::{Lead, LeadNote};
+use codeco_placement::lead::{Lead, LeadNote, Mandate};
 use codeco_placement::rules::attempt::Stage;
 use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 use codeco_protocol::messages::RunPhase;
@@ -14,7 +14,7 @@ use codeco_protocol::workload::WorkloadSpec;
 use crate::engine::invariant::{Invariant, Violation, check_unless};
 use crate::oracles::stops::stopped_by;
 use crate::oracles::{Evidence, Fate, Observation, StopCause};
-use crate::places::Scene;
+use crate::places::{Scene, mandate_of};
 
 #[derive(Debug, Default)]
 pub(crate) struct Budget {
@@ -36,6 +36,10 @@ impl Budget {
         seen: Observation<'_>,
     ) -> Result<(), Violation> {
         let Evidence { scene, history, .. } = *evidence;
+        let held = |replica: &ReplicaId| {
+            let replica = replica.clone();
+            (0..scene.cluster_count()).filter_map(move |cluster| mandate_of(scene.lead(cluster)?, &replica))
+        };
         match seen {
             Observation::HomeRecord { record: HomeRecord::Applied { app, spec, .. }, .. } => {
                 for service in &spec.services {
@@ -69,7 +73,20 @@ impl Budget {
             {
                 self.note_not_missed(replica);
             }
-            Observation::Ready(replica) => self.note_not_missed(replica),
+            // Another leader has reported the replica's original as ready.
+            Observation::HomeRecord { record: HomeRecord::Reconciled { replica, keep }, .. }
+                if held(replica).any(|it| it.mandate == *keep && it.placed.run == RunPhase::Ready) =>
+            {
+                self.note_not_missed(replica);
+            }
+            Observation::Ready(replica) => {
+                // A spare that wakes takes the place of a replica that no cluster has.
+                let was_parked =
+                    |it: &Mandate| scene.ranges().is_some_and(|all| all.was_ever_parked(replica, it.mandate));
+                if !self.missed.remove(replica) && held(replica).any(was_parked) {
+                    self.missed.retain(|it| it.app != replica.app || held(it).next().is_some());
+                }
+            }
             _ => {}
         }
         Ok(())
