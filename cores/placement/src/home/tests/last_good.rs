@@ -312,3 +312,16 @@ fn replica_that_an_earlier_update_has_left_without_a_node_is_repaired_before_its
     fleet.run(60);
     assert_eq!(fleet.versions(), [3, 3]);
 }
+
+#[test]
+fn loss_of_the_only_cluster_that_a_change_concerns_does_not_finish_its_rollout() {
+    let placement =
+        "replicas: 2, lostAfter: 5s, overrides: [{clusters: [edge-0], containers: [{name: c, image: v1}]}]";
+    let mut fleet = Fleet::running(2, manifest(1, placement));
+    fleet.run(12);
+    fleet.full = vec![0, 1];
+    fleet.apply(manifest(2, placement));
+    fleet.disconnect(1);
+    fleet.run(120);
+    assert_eq!(fleet.app().last_good_versions().count(), 1);
+}
