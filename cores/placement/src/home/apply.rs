@@ -288,7 +288,8 @@ impl Home {
     ) -> bool {
         let is_surplus = !app.wants(service, *index)
             && !self.lets_run_end_in_place(app, key, held)
-            && !self.covers_broken_replica(app, key, held);
+            && !self.covers_broken_replica(app, key, held)
+            && !self.awaits_wave_to_leave(app, key, held);
         is_surplus
             || replica.pin.as_ref().is_some_and(|pin| pin.excludes(held))
             || (app.source_of(key).is_some() && self.is_left_out_by_override(app, service, &held.cluster))

@@ -1,5 +1,7 @@
 //! Scaling down during a rollout. For each remaining replica that the rollout has broken, one replica beyond the new
 //! count keeps running as its *cover*. Otherwise scaling down could keep only the broken ones.
+//!
+//! A change of `each` also leaves surplus replicas. They run until the waves reach their cluster.
 
 use codeco_protocol::ids::ServiceName;
 use codeco_protocol::messages::{DrainOutlook, RunPhase};
@@ -60,6 +62,28 @@ impl Home {
             }
             _ => None,
         }
+    }
+
+    /// Returns `true` if a change of `each` has made a replica surplus, and no wave has admitted its cluster yet.
+    pub(super) fn awaits_wave_to_leave(
+        &self,
+        app: &App,
+        (name, _): &(ServiceName, u32),
+        held: &HomeMandate,
+    ) -> bool {
+        let Some((service, good)) = app.service(name).zip(app.last_good.get(name.as_str())) else {
+            return false;
+        };
+        // The replicas of sources begin at once, and may need the sources that this copy holds.
+        let is_regrouped = good.service().spec.each() != service.spec.each() && !service.is_per_source();
+        // A home that has just started has no report.
+        let may_serve = held.phase.is_none_or(|phase| phase == RunPhase::Ready);
+        is_regrouped
+            && may_serve
+            && !app.deleting
+            && !app.is_updated(service, held)
+            && !self.is_leaving(held)
+            && app.is_before_wave(service, &held.cluster)
     }
 
     /// Returns `true` if a replica beyond the service's count must go on running as a cover.

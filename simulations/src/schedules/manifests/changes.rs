@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use codeco_placement::home::ServiceSpec;
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
-    CodecoApp, Each, Quantity as _, RolloutPhase, SOAK_DEFAULT, SiteState, WINDOW_LABEL, Wave, Window,
+    CodecoApp, Quantity as _, RolloutPhase, SOAK_DEFAULT, SiteState, WINDOW_LABEL, Wave, Window,
 };
 use codeco_protocol::ids::{AppUid, ReplicaId};
 use codeco_protocol::token::MandateId;
@@ -142,9 +142,11 @@ impl World {
             let Some(after) = services.find(|it| it.name == before.name && !it.spec.is_job()) else {
                 continue;
             };
-            // Another `each` asks for other replicas, so only `each: source` has promised to keep to the waves.
+            // Another `each` asks for other replicas. It keeps to the waves if it replaces the last good version.
             let is_regrouped = after.spec.each() != before.spec.each();
-            if is_regrouped && after.spec.each() != Some(Each::Source) {
+            let is_before =
+                |it: &ServiceSpec| it.name == before.name && it.spec.generation == before.spec.generation;
+            if is_regrouped && !self.app(uid).is_some_and(|app| app.last_good_versions().any(is_before)) {
                 continue;
             }
             let mut serving = serving.clone();

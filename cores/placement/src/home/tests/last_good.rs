@@ -325,3 +325,18 @@ fn loss_of_the_only_cluster_that_a_change_concerns_does_not_finish_its_rollout()
     fleet.run(120);
     assert_eq!(fleet.app().last_good_versions().count(), 1);
 }
+
+#[test]
+fn change_of_each_takes_replicas_from_a_cluster_only_in_its_wave() {
+    let rollout = "rollout: {waves: [1, 100%], soak: 10s, progressDeadline: 15s}";
+    for (phase, versions) in [(RunPhase::Starting, vec![1, 1, 2]), (RunPhase::Ready, vec![2, 2])] {
+        let mut fleet = Fleet::running(2, manifest(1, &format!("replicas: 4, {rollout}")));
+        fleet.run(12);
+        fleet.set_phase(0, 2, phase);
+        fleet.apply(manifest(2, &format!("each: cluster, {rollout}")));
+        fleet.run(60);
+        let mut running = fleet.versions();
+        running.sort_unstable();
+        assert_eq!(running, versions);
+    }
+}

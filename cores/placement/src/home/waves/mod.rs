@@ -136,6 +136,17 @@ impl App {
             && matches!(state, Some(SiteState::Updating | SiteState::Unready | SiteState::Updated))
     }
 
+    /// Returns `true` if a service has waves, and none has admitted a cluster yet.
+    pub(super) fn is_before_wave(&self, service: &ServiceSpec, cluster: &ClusterName) -> bool {
+        if self.waves.generation != self.generation {
+            return policy::may_have_section(self);
+        }
+        let run = self.waves.runs.get(&service.name).filter(|run| run.phase != RolloutPhase::Complete);
+        run.is_some_and(|run| {
+            !run.sites.get(cluster).is_some_and(|site| site.was_admitted || site.is_reached())
+        })
+    }
+
     /// Returns `true` if a wave has brought a service's newest version to a cluster, and it serves there.
     pub(super) fn has_wave_reached(&self, service: &ServiceSpec, cluster: &ClusterName) -> bool {
         let site = self.waves.runs.get(&service.name).and_then(|run| run.sites.get(cluster));
