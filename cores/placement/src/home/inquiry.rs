@@ -64,10 +64,10 @@ impl App {
 
     /// Returns `true` if a keeper's tombstone, its record of a backup dropped under `epoch`, means that the
     /// application was deleted. A tombstone under an adopter's epoch proves nothing: an adopter that yields
-    /// to another home also tells its keepers to drop their backups.
-    fn was_deleted_under(&self, epoch: Epoch) -> bool {
-        let may_be_from_adopter =
-            epoch.owner != self.epoch.owner && self.spec.context.demands.adopt_after.is_some();
+    /// to another home also tells its keepers to drop their backups. It keeps no tombstone itself, though.
+    fn was_deleted_under(&self, epoch: Epoch, keeper: MemberId) -> bool {
+        let may_be_from_adopter = ![self.epoch.owner, keeper].contains(&epoch.owner)
+            && self.spec.context.demands.adopt_after.is_some();
         epoch >= self.epoch && !may_be_from_adopter && !self.deleting
     }
 
@@ -189,7 +189,7 @@ impl Home {
                 }
             }
             (BackupAnswer::Stored(records), _) => self.catch_up(uid, records, out),
-            (BackupAnswer::Deleted(epoch), Some(app)) if app.was_deleted_under(epoch) => {
+            (BackupAnswer::Deleted(epoch), Some(app)) if app.was_deleted_under(epoch, from) => {
                 let name = app.spec.context.name.clone();
                 self.record(HomeRecord::Deleting { app: uid }, out);
                 out.push(HomeOutput::Note(HomeNote::CaughtUp(uid, name)));

@@ -197,3 +197,15 @@ fn cluster_that_holds_a_replica_blocks_its_placement_only_if_the_journal_may_lac
         assert_eq!(!offers(&fixture.answer_bids(&asked, WEST)).is_empty(), is_placed);
     }
 }
+
+#[test]
+fn deletion_under_another_epoch_counts_only_if_the_home_of_that_epoch_reports_it() {
+    for (owner, is_deleted) in [(KEEPER, true), (OTHER, false)] {
+        let mut spec = app(1, 100);
+        spec.context.demands.adopt_after = Some(Micros::from_secs(10));
+        let backed_up = HomeRecord::GivenTo { app: AppUid(1), member: KEEPER };
+        let mut fixture = Fixture::from_journal(vec![applied_as(spec, EPOCH, 1), backed_up]);
+        fixture.receive_backup_message(KEEPER, reply(BackupAnswer::Deleted(Epoch { owner, ..NEXT_EPOCH })));
+        assert_eq!(fixture.journal.contains(&HomeRecord::Deleting { app: AppUid(1) }), is_deleted);
+    }
+}
