@@ -90,6 +90,18 @@ impl HomeReplica {
         }
     }
 
+    /// Forgets the data of a copy that has lost against the present one, which may have data of its own.
+    pub(super) fn forget_data_elsewhere(&mut self) {
+        if self
+            .mandate
+            .as_ref()
+            .zip(self.data_cluster())
+            .is_some_and(|(held, cluster)| held.cluster != *cluster)
+        {
+            self.data = DataCluster::Unknown;
+        }
+    }
+
     /// Follows the word of the lead of a parked replica, whose copies the home may never have seen.
     pub(super) fn note_data_of_parked(&mut self, cluster: ClusterName, has_data: bool) {
         if has_data {

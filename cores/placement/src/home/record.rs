@@ -460,6 +460,7 @@ impl Home {
                     held.next_send = BootTime(0);
                 }
                 entry.update_last_cluster();
+                entry.forget_data_elsewhere();
             }
             HomeRecord::BackupStored { app, epoch, revision, records } => {
                 self.set_backup(*app, Some(AppBackup::new(*app, *epoch, *revision, records.clone())));

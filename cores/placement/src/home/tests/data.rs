@@ -4,6 +4,7 @@
 use codeco_protocol::api::DataPolicy;
 use codeco_protocol::extension::Extensions;
 
+use super::simulated_fleet::{Fleet, manifest};
 use super::*;
 #[cfg(debug_assertions)]
 use crate::rules::Rule;
@@ -293,4 +294,27 @@ fn replica_that_a_restarted_home_recalls_before_it_is_ready_again_waits_for_its_
     fixture.drain_east();
     let asked = fixture.apply(with_claim(1, DataPolicy::Stay));
     assert_eq!(offers(&fixture.bid_for_a_while(asked)), []);
+}
+
+#[test]
+fn data_is_in_the_cluster_of_the_copy_that_stays_after_a_reconnect() {
+    let version = |number| {
+        let mut spec = manifest(number, "replicas: 1, lostAfter: 5s, onReconnect: keepOriginal");
+        spec.services[0].spec.pod_spec_json = pod_with(CLAIM);
+        spec
+    };
+    let mut fleet = Fleet::running(2, version(1));
+    fleet.disconnect(0);
+    fleet.apply(version(2));
+    fleet.restart_home();
+    let name = fleet.clusters[0].name.clone();
+    fleet.call(|home, now, out| home.cluster_lost(now, &name, out));
+    fleet.run(120);
+    fleet.full = vec![0];
+    fleet.clusters[0].reachable = true;
+    fleet.feed(HomeInput::Clusters(fleet.clusters.clone()));
+    fleet.run(120);
+    assert_eq!(fleet.assignment_of(0), Some((0, 1)));
+    let data = fleet.app().data_of(&(replica(0).service, 0));
+    assert_eq!(data.unwrap().0, &fleet.clusters[0].name);
 }
