@@ -235,7 +235,8 @@ impl Lead {
         }
         // A move that has failed is not tried again at once.
         if now < m.search.next_try {
-            return Step::Obstructed(None, Some(m.search.next_try));
+            let hold = if m.search.rejections > 0 { Some(SourceHold::BackOff) } else { None };
+            return Step::Obstructed(hold, Some(m.search.next_try));
         }
         if m.lets_run_end(now) || (m.placed.job.is_some() && m.placed.run == RunPhase::Failed) {
             return Step::Obstructed(Some(SourceHold::Run), None);
@@ -369,7 +370,9 @@ impl Lead {
         let why = match (hold, self.sources.brake_on(now, class, id)) {
             (SourceHold::Brake, Some(brake)) => format!("{brake}, so it waits for its own"),
             (SourceHold::Settling, _) => "another source is fresh, but has not settled yet".to_owned(),
-            (SourceHold::BackOff, _) => "it has changed its source a short while ago, and pauses".to_owned(),
+            (SourceHold::BackOff, _) => {
+                "it has changed its source a short while ago, or tried to, and pauses".to_owned()
+            }
             (SourceHold::Data, _) => "no node that reaches its data has a fresh source for it".to_owned(),
             (SourceHold::Run, _) => "its run is left to end".to_owned(),
             (SourceHold::NoPlace | SourceHold::Brake | SourceHold::Other, _) => {

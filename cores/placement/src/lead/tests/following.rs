@@ -265,3 +265,16 @@ fn update_leaves_the_cluster_for_a_source_that_is_gone_but_not_for_an_unknown_on
         assert_eq!(last_report(&next.offer(&mut harness)).2, outlook);
     }
 }
+
+#[test]
+fn copy_whose_successor_was_rejected_is_reported_without_its_source() {
+    let workload = reader(PartitionPolicy::Autonomous);
+    let mut harness = reading(&workload);
+    plug_shared(&mut harness, &[], &["A1"]);
+    let (node, token) = find_reserve(&pass_time(&mut harness, 15_000, &[])).unwrap();
+    let token = workload.state(&harness).stage.placement().map_or(token, |copy| copy.token);
+    harness.receive(node, M::Reserved { replica: workload.replica.clone(), token });
+    harness.send_closed(node, token, ClosedReason::Rejected("no such volume claim".into()));
+    pass_time(&mut harness, 500, &[]);
+    assert_eq!(hold(&harness), Some(SourceHold::BackOff));
+}
