@@ -264,6 +264,9 @@ impl Lead {
                 self.stop_with_images(now, replica, m, p)
             };
         }
+        if outdated && m.change.replace == ReplacePolicy::Keep && !self.must_leave_node(replica) {
+            return ReplaceStep::Wait(WaitReason::UpdateNotAllowed);
+        }
         // The last argument is `overlaps`: `false` assumes that this copy has stopped first.
         let fits_elsewhere = self.fits_elsewhere(now, replica, p.node, false);
         // Overlapping copies need more link bandwidth than consecutive ones, so the fit is checked again.

@@ -37,6 +37,8 @@ pub(super) enum WaitReason {
     NoRoomAtData { node: NodeName, obstacle: String },
     /// Stopping this victim of a preemption is useless until the others may stop.
     OtherVictimsStay,
+    /// The home has taken back its permission for an update that has not succeeded.
+    UpdateNotAllowed,
     /// The copy would have to stop first, and the home has not allowed that.
     StopNotAllowed,
     /// The node of the next copy does not have its images yet. `lack` has its words, once it has answered.
@@ -65,6 +67,7 @@ impl fmt::Display for WaitReason {
                 );
             }
             Self::OtherVictimsStay => "other copies that must give way on its node may not stop yet",
+            Self::UpdateNotAllowed => "it is not its turn in the rollout",
             Self::StopNotAllowed => "this copy must stop first, which `maxUnavailable` does not allow now",
         })
     }

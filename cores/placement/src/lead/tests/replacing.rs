@@ -138,6 +138,7 @@ fn outgoing_copy_is_current_in_the_pause_after_rejections_and_a_later_version_is
     next_second(&mut harness);
     let sent = harness.send_offer(1, 2, PartitionPolicy::Autonomous);
     reject(&mut harness, sent);
+    harness.send_offer(1, 2, PartitionPolicy::Autonomous);
     let sent = next_second(&mut harness);
     reject(&mut harness, sent);
     assert!(matches!(harness.stage(), Stage::Held(p) if p.token == old), "{:?}", harness.stage());
@@ -270,4 +271,19 @@ fn new_leader_keeps_the_version_of_a_copy_that_was_about_to_move() {
     harness.lead.mandates.get_mut(&replica()).unwrap().search.unplaceable_reported = true;
     harness.receive(HOME, offer);
     assert_eq!(harness.lead.mandates.get(&replica()).unwrap().spec.generation, 1);
+}
+
+#[test]
+fn rejected_update_is_tried_again_only_while_the_home_permits_it() {
+    for (replace, is_retried) in [(ReplacePolicy::Overlap, true), (ReplacePolicy::Keep, false)] {
+        let (mut harness, first) = (Harness::with_nodes(), workloads::Workload::of_app(1));
+        first.run(&mut harness);
+        let mut sent = first.next_version(ReplacePolicy::Overlap).offer(&mut harness);
+        while let Some((node, token)) = find_reserve(&sent) {
+            sent = harness.send_closed(node, token, ClosedReason::Rejected("evicted".into()));
+        }
+        first.next_version(replace).offer(&mut harness);
+        let sent = workloads::pass_time(&mut harness, 20_000, &[]);
+        assert_eq!(find_reserve(&sent).is_some(), is_retried);
+    }
 }
