@@ -25,6 +25,8 @@ pub(super) struct Survey {
     pub(super) is_reachable: bool,
     /// Copies of the newest generation that were serving at their last report.
     pub(super) serving: u32,
+    /// Those of the serving copies that are parked, and so prove nothing.
+    parked: u32,
     /// Copies that a rollback has left alone.
     pub(super) restored: u32,
     /// Copies of the newest generation that are starting or have failed.
@@ -201,6 +203,9 @@ impl Survey {
         let is_waking = phase == RunPhase::Waiting && !is_picked && held.readiness.was_parked();
         if is_available(phase) || is_waking {
             self.serving += 1;
+            if held.readiness.was_parked() {
+                self.parked += 1;
+            }
         } else if is_node_silent {
             self.waiting += 1;
         } else {
@@ -299,7 +304,7 @@ impl Site {
         let has_broken_copy = survey.failed + survey.stuck > 0 || stability == Stability::CrashLooping;
         if self.state == SiteState::Failed && has_broken_copy {
             self.has_shown_failure = true;
-        } else if survey.serving > 0 {
+        } else if survey.serving > survey.parked {
             self.has_shown_failure = false;
         }
         if survey.is_updated() && !self.has_shown_failure {
@@ -396,6 +401,12 @@ mod tests {
             assert_eq!(states(Site::default(), [survey; 3]), outside_its_wave, "{survey:?}");
             assert_eq!(states(admitted(), [survey; 3]), in_its_wave, "{survey:?}");
         }
+    }
+
+    #[test]
+    fn failure_outlasts_the_parking_of_its_replicas() {
+        let serving = Survey { is_reachable: true, serving: 1, ..Survey::default() };
+        assert_eq!(states(Site::failed(), [Survey { parked: 1, ..serving }, serving]), [Failed, Updated]);
     }
 
     #[test]
