@@ -133,6 +133,7 @@ fn home_that_starts_from_a_backup_can_roll_back_an_adoptable_application() {
     fleet.set_phase(0, 3, RunPhase::Failed);
     fleet.run(60);
     assert_eq!(fleet.versions(), [1, 1], "{:?}", fleet.notes.last());
+    assert_eq!(fleet.generations(), [4, 1], "the second replica never had the change");
     assert_eq!(fleet.app().extensions.get::<FallbackManifest>(""), None);
 }
 

@@ -69,7 +69,8 @@ impl Home {
     /// Journals the rollbacks in a specification that was just applied, with waves or without.
     pub(in crate::home) fn mark_rollbacks(&mut self, uid: AppUid, out: &mut Vec<HomeOutput>) {
         // A rollback has three versions: the restored one, the withdrawn one and its own.
-        let Some(app) = self.app(uid).filter(|_| self.versions(uid).count() >= 3) else { return };
+        let has_restored_version = |app: &&App| self.versions(uid).count() >= 3 || !app.last_good.is_empty();
+        let Some(app) = self.app(uid).filter(has_restored_version) else { return };
         if app.spec.services.iter().all(|service| service.spec.generation != app.generation) {
             return;
         }
@@ -120,15 +121,16 @@ fn unmarked_rollbacks(uid: AppUid, app: &App, earlier: &[Earlier]) -> Vec<Mark> 
     let is_judged = |s: &&ServiceSpec| !s.spec.is_job() && !app.is_follower(&s.name) && !app.has_tracks(s);
     for service in app.spec.services.iter().filter(is_judged) {
         let workload = WorkloadSpec { generation: 0, ..service.spec.clone() };
+        let is_same_service = |s: &ServiceSpec| {
+            (&s.name, &s.node_selector, &s.cluster_selector)
+                == (&service.name, &service.node_selector, &service.cluster_selector)
+                && WorkloadSpec { generation: 0, ..s.spec.clone() }.has_same_template(&workload)
+                && (workload.each().is_none() || s.regions == service.regions)
+        };
         let is_same = |spec: &AppSpec| {
             spec.context.channels == app.spec.context.channels
                 && spec.has_needs_of(&app.spec)
-                && spec.services.iter().any(|s| {
-                    (&s.name, &s.node_selector, &s.cluster_selector)
-                        == (&service.name, &service.node_selector, &service.cluster_selector)
-                        && s.spec.has_same_template(&workload)
-                        && (workload.each().is_none() || s.regions == service.regions)
-                })
+                && spec.services.iter().any(is_same_service)
         };
         // A restart raises the generation without a new manifest, and must replace every copy.
         let is_changed = specs
@@ -136,6 +138,17 @@ fn unmarked_rollbacks(uid: AppUid, app: &App, earlier: &[Earlier]) -> Vec<Mark> 
             .any(|(range, spec)| range.end().saturating_add(1) == service.spec.generation && !is_same(spec));
         if !is_changed {
             continue;
+        }
+        // An adopter has no earlier manifests, but its backup had the last good version.
+        for good in app.last_good_versions().filter(|good| is_same_service(good)) {
+            let generation = good.spec.generation;
+            let is_in_history = specs.iter().any(|(range, _)| range.contains(&generation));
+            if generation >= first_unambiguous && !is_in_history && !app.is_restored(service, generation) {
+                marks.push(Mark::Restored {
+                    service: service.name.clone(),
+                    generations: generation..=generation,
+                });
+            }
         }
         for (range, spec) in specs.iter().filter(|(range, _)| *range.end() < service.spec.generation) {
             let generations = first_unambiguous.max(*range.start())..=*range.end();
