@@ -15,9 +15,28 @@ use codeco_protocol::workload::PartitionPolicy;
 
 use super::jobs::PlacedRun;
 use super::ports::Ports;
-use super::{Lead, LeadNote, LeadOutput, LeadRecord, MANDATES_MAX};
+use super::{Lead, LeadNote, LeadOutput, LeadRecord, MANDATES_MAX, Mandate};
 use crate::node_sharing::NodeSharing;
 use crate::rules::attempt::{Placement, Stage};
+
+impl Mandate {
+    /// Notes the earlier of two copies with the same version, one of which a node has just reported.
+    pub(super) fn note_duplicate(&mut self, reported: &HeldReplica) {
+        let held = self.stage.placement().filter(|held| held.token != reported.brief.token);
+        if let Some(held) = held.filter(|_| self.placed.generation == reported.spec.generation) {
+            self.change.duplicate = Some(held.token.min(reported.brief.token));
+        }
+    }
+
+    /// Returns `true` for a copy that cannot serve in place of its successor. If their version is broken, it would hold
+    /// its node's ports and resources for ever.
+    pub(super) fn is_unready_duplicate(&self, token: Token, run: RunPhase) -> bool {
+        self.change.duplicate == Some(token)
+            && matches!(run, RunPhase::Starting | RunPhase::Failed)
+            && matches!(self.stage, Stage::Held(held) if held.token > token)
+            && self.change.outgoing.as_ref().is_none_or(|old| old.placement.token != token)
+    }
+}
 
 impl Lead {
     /// Adopts a reported copy that is missing from this lead's records.

@@ -157,6 +157,9 @@ impl Lead {
         self.note_reported_ports(from, &held);
         self.end_unreported_copies(from, &held, now, out);
         for copy in held {
+            if let Some(m) = self.mandates.get_mut(&copy.brief.replica) {
+                m.note_duplicate(&copy);
+            }
             self.adopt_unknown(now, from, incarnation, copy, out);
         }
         if let Some(member) = self.members.get_mut(&from) {
@@ -360,7 +363,9 @@ impl Lead {
                 revoke.push((replica, token));
                 continue;
             }
-            if mandate.stage.placement().is_none_or(|p| p.token != token) && self.should_stop(&replica, token)
+            if mandate.is_unready_duplicate(token, brief.run)
+                || (mandate.stage.placement().is_none_or(|p| p.token != token)
+                    && self.should_stop(&replica, token))
             {
                 let name = self.name_of(node);
                 out.push(LeadOutput::Note(LeadNote::Revoked(replica.clone(), name, token)));

@@ -136,3 +136,28 @@ fn decision_names_the_latest_cause_of_a_placement() {
     harness.send_closed(node, token, ClosedReason::NoRoom("cpu".into()));
     assert_eq!(cause(&harness), "node refused");
 }
+
+#[test]
+fn copy_of_a_returning_node_stays_beside_an_unready_successor_only_if_it_may_serve_sooner() {
+    for (generation, run, stays) in
+        [(2, RunPhase::Starting, false), (2, RunPhase::Ready, true), (1, RunPhase::Starting, true)]
+    {
+        let mut harness = Harness::with_nodes();
+        let workload = workloads::Workload::of_app(1).with(|it| it.spec.generation = 2);
+        let (_, old) = workload.run(&mut harness).unwrap();
+        workloads::pass_time(&mut harness, 10_000, &[N1]);
+        let token = workload.state(&harness).stage.placement().unwrap().token;
+        harness.receive(N2, M::Reserved { replica: replica(), token });
+        harness.receive(N2, M::Committed { replica: replica(), token });
+        workload.report(&mut harness, RunPhase::Starting);
+
+        let copy = HeldBrief { run, ..brief(old) };
+        let spec = spec(generation, PartitionPolicy::Autonomous);
+        let mut sent = harness.request_lease(N1, 900, vec![copy.clone()]);
+        sent.extend(harness.send_report(N1, 900, vec![HeldReplica { brief: copy.clone(), spec }]));
+        sent.extend(harness.request_lease(N1, 900, vec![copy]));
+        let is_revoked =
+            any_sent(&sent, |it| matches!(it, M::LeaseGrant { revoke, .. } if !revoke.is_empty()));
+        assert_eq!(!is_revoked, stays, "{generation} {run:?}");
+    }
+}
