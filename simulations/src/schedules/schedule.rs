@@ -147,7 +147,10 @@ fn run_to_convergence(world: &mut World) -> Result<u64, Violation> {
         match inspect(world)? {
             None => passed_checks += 1,
             Some(problem) if now > faults_end + CONVERGES_WITHIN => return Err(problem),
-            Some(_) => passed_checks = 0,
+            Some(problem) => {
+                world.log.line(now, format_args!("not at rest: {:.200}", problem.detail));
+                passed_checks = 0;
+            }
         }
         if passed_checks == CHECKS_REQUIRED {
             world.compare_snapshots()?;
