@@ -29,6 +29,10 @@ pub(crate) struct BadVersion {
     lost_clusters: BTreeSet<usize>,
 }
 
+fn has_moved(scene: &impl Scene, copy: &Workload) -> bool {
+    scene.assignment(&copy.replica).is_some_and(|held| held.id > copy.token.mandate)
+}
+
 impl BadVersion {
     pub(crate) fn new(app: AppUid, service: ServiceName) -> Self {
         Self { app, service, drains_began: BTreeMap::new(), lost_clusters: BTreeSet::new() }
@@ -68,10 +72,10 @@ impl BadVersion {
 
     /// Returns those of the first `count` replicas that have a copy which never becomes ready.
     fn broken_replicas(&self, scene: &impl Scene, count: u32) -> BTreeSet<u32> {
-        let has_moved =
-            |copy: &Workload| scene.assignment(&copy.replica).is_some_and(|it| it.id > copy.token.mandate);
-        let broken =
-            self.copies(scene).map(|(_, it)| &it.workload).filter(|it| is_broken(&it.spec) && !has_moved(it));
+        let broken = self
+            .copies(scene)
+            .map(|(_, it)| &it.workload)
+            .filter(|it| is_broken(&it.spec) && !has_moved(scene, it));
         broken.map(|copy| copy.replica.index).filter(|index| *index < count).collect()
     }
 
@@ -110,6 +114,7 @@ impl BadVersion {
         };
         let further = Place { spot: Spot::Index(u32::MAX), ..scene.place_of(host, &stopped.workload) };
         let can_overlap = !stopped.needs_lease()
+            && !has_moved(scene, &stopped.workload)
             && !["containerPort", "tcpSocket"].iter().any(|port| spec.pod_spec_json.contains(port))
             && spec.needs().is_empty()
             && scene.setup().weather == Weather::Calm
