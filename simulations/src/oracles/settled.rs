@@ -85,7 +85,13 @@ pub(crate) fn unsettled_cluster(scene: &impl Scene) -> Option<String> {
         // A dead voter keeps its seat for 30 times the failover time, and longer if no node can replace it.
         voters.iter().filter(|(voter, ..)| !scene.is_gone(voter.member)).find_map(|(voter, _, stored)| {
             let life = scene.elector(scene.host_of(voter.member)?).map(Elector::incarnation);
-            let is_behind = life != Some(voter.incarnation) || *stored != Some(elector.last().sequence);
+            // A leader tries nodes that lack a volume claim for ever, so its last entry may be on its way.
+            let lag_max = u64::from(
+                scene.draws_manifests()
+                    && scene.hosts().any(|host| scene.node(host).is_some_and(|it| !it.has_claim)),
+            );
+            let is_behind = life != Some(voter.incarnation)
+                || stored.is_none_or(|it| it + lag_max < elector.last().sequence);
             is_behind
                 .then(|| format!("{voter:?} has life {life:?} and stored {stored:?} of {:?}", elector.last()))
         })
