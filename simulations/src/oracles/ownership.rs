@@ -34,7 +34,7 @@ impl Ownership {
                 self.homes.entry(*app).or_default().insert(home);
                 self.inherited.insert(*app);
                 if let Some(app) = scene.home_at(home).and_then(|home| home.app(*app)) {
-                    self.dispute_what_backup_lacks(scene.now(), history, app);
+                    self.dispute_what_backup_lacks(scene, history, app);
                 }
             }
             HomeRecord::TakenOver { app } => _ = self.removed.remove(app),
@@ -59,15 +59,18 @@ impl Ownership {
         }
     }
 
-    fn dispute_what_backup_lacks(&mut self, now: u64, history: &mut History, app: &App) {
+    fn dispute_what_backup_lacks(&mut self, scene: &impl Scene, history: &mut History, app: &App) {
         let uid = app.spec.context.uid;
         let is_outdated = history.specs(uid).last().is_some_and(|(_, newest)| *newest != app.spec);
         for replica in history.replicas_of(uid) {
             let is_open = |it: &Assignment| it.fates.is_disjoint(&[Fate::Recalled, Fate::Returned].into());
             let open = history.assignments(replica).filter(|(_, it)| is_open(it)).map(|(id, _)| *id);
             let known = assignment_of(app, replica).filter(|held| !held.recalling).map(|held| held.id);
-            if is_outdated || open.ne(known) {
-                self.disputed.insert(replica.clone(), now);
+            let has_ended = |app: &App| app.has_finished(&replica.service, replica.index);
+            let lacks_end =
+                scene.owned_apps().any(|(_, id, other)| id == uid && has_ended(other) && !has_ended(app));
+            if is_outdated || lacks_end || open.ne(known) {
+                self.disputed.insert(replica.clone(), scene.now());
             }
         }
         if !app.deleting {
