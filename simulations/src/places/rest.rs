@@ -398,7 +398,7 @@ impl<S: Scene> Judged<'_, S> {
         self.scene.copies().find(|(_, process)| {
             let replica = &process.workload.replica;
             (replica.app, &replica.service) == (place.app, &place.service)
-                && matches!(place.spot, Spot::Index(index) | Spot::Share(_, index) if index == replica.index)
+                && self.has_index(place.spot, replica.index)
         })
     }
 
