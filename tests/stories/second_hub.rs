@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use codeco_console::local::{free_address, get};
@@ -12,6 +12,8 @@ use codeco_tests::{program, until};
 pub(crate) struct SecondHub {
     pub(crate) child: Child,
     pub(crate) udp: SocketAddr,
+    api: SocketAddr,
+    folder: PathBuf,
 }
 
 impl SecondHub {
@@ -37,13 +39,25 @@ impl SecondHub {
             command.args([flag, &address.to_string()]);
         }
         command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-        let hub = Self { child: command.spawn().unwrap(), udp };
+        let hub = Self { child: command.spawn().unwrap(), udp, api, folder: folder.to_owned() };
         let ready = until("the second hub is ready", || match get(http, "/readyz") {
             Ok((200, _)) => Ok(()),
             other => Err(format!("{other:?}")),
         });
         ready.unwrap_or_else(|e| panic!("{e}\n{}", std::fs::read_to_string(folder.join("log")).unwrap()));
         hub
+    }
+
+    /// Runs a command with this hub's own token. Returns its output if it succeeds.
+    pub(crate) fn codeco(&self, arguments: &str) -> Option<String> {
+        let script = format!(
+            "$0 hub --state $1 --api {} --print-access | $0 context import - >/dev/null && $0 {arguments}",
+            self.api
+        );
+        let mut command = Command::new("sh");
+        command.args(["-c", &script, program()]).arg(&self.folder);
+        let output = command.env("CODECO_CONFIG", self.folder.join("contexts.yaml")).output().unwrap();
+        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }
 

@@ -4,16 +4,18 @@
 
 use std::fs;
 
-use codeco_console::local::get;
+use codeco_console::local::{free_address, get};
 use codeco_tests::{Story, story};
 use rustix::process::Signal;
 
 use super::drill::{Drill, FENCE};
+use crate::second_hub::SecondHub;
 
 pub(crate) const STORIES: &[Story] = &[
     story!(file_applied_at_two_members_at_once_is_one_application, members: 3),
     story!(apply_is_not_retried_elsewhere_if_the_hub_dies_before_answering, members: 3),
     story!(hub_with_an_empty_disk_refuses_a_name_until_it_has_taken_it_over, members: 3),
+    story!(hub_that_returns_after_a_take_over_steps_down, members: 3),
     story!(name_applied_on_both_sides_of_a_cut_is_reported_and_the_later_app_removed, members: 3),
 ];
 
@@ -78,6 +80,27 @@ fn hub_with_an_empty_disk_refuses_a_name_until_it_has_taken_it_over() {
     drill.delete("db");
     drill.codeco(&apply);
     drill.await_copy("db", 2);
+}
+
+fn hub_that_returns_after_a_take_over_steps_down() {
+    let mut drill = Drill::start(1, 1);
+    let udp = free_address().unwrap();
+    let second =
+        SecondHub::start(&drill.path("hub-2"), &drill.fleet.local.hub_state(), udp, "--relay-rate=1G");
+    drill.fleet.local.kill_agent(0);
+    drill.fleet.local.add_agent_args(0, ["--hub".to_owned(), udp.to_string()]);
+    drill.fleet.local.start_agent(0).unwrap();
+    drill.fleet.local.wait_agent(0).unwrap();
+    drill.run_app("db", "partitionPolicy: autonomous");
+
+    drill.fleet.local.kill_hub();
+    drill.until("the take-over is accepted", || second.codeco("take-over app db"));
+    drill.until("the second hub scales", || second.codeco("scale app db --replicas 0"));
+    drill.until("the replica stops", || (drill.running_copies("db") == 0).then_some(()));
+    drill.start_hub();
+    drill.await_event("HomeGaveUp");
+    drill.fleet.codeco_at_hub(&["scale", "app", "db", "--replicas", "1"]).unwrap_err();
+    assert_eq!(drill.running_copies("db"), 0);
 }
 
 fn name_applied_on_both_sides_of_a_cut_is_reported_and_the_later_app_removed() {

@@ -158,6 +158,7 @@ impl Home {
                     self.note_former_home(app, from, out);
                     return;
                 }
+                self.introduce_hubs(app, epoch, &records, out);
                 if self.was_dropped(app, epoch) || self.defend_backup(app, epoch, &records, out) {
                     return;
                 }

@@ -176,6 +176,9 @@ impl Home {
         answer: BackupAnswer,
         out: &mut Vec<HomeOutput>,
     ) {
+        if let BackupAnswer::Stored(records) = &answer {
+            self.meet_hub_through(from, uid, records, out);
+        }
         let local = self.apps.get(&uid);
         let awaits_sender =
             |app: &App| app.inquiry.as_ref().is_some_and(|inquiry| inquiry.awaited.contains(&from));

@@ -13,8 +13,10 @@ use codeco_protocol::change_log::ChangeLog;
 use codeco_protocol::extension::Extension;
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId, ServiceName};
 use codeco_protocol::in_place::InPlaceVersion;
+use codeco_protocol::messages::{BackupAnswer, ControlMessage};
 use codeco_protocol::token::{Epoch, MandateId};
 use codeco_protocol::units::WallTime;
+use codeco_protocol::wire::Opaque;
 use codeco_protocol::workload::WorkloadSpec;
 
 use super::validation::NUMBER_MAX;
@@ -167,30 +169,76 @@ impl Home {
         records: &[u8],
         out: &mut Vec<HomeOutput>,
     ) {
-        let Some(local) = self.app(uid) else { return };
-        let Some(mut other) = App::from_backup(uid, records) else { return };
+        let Some(mut other) = self.app(uid).and_then(|_| App::from_backup(uid, records)) else { return };
         other.epoch = epoch;
+        self.meet(uid, &other, self.peers.overview.hubs.contains(&epoch.owner), out);
+    }
+
+    /// Passes the backups of two hubs that both have an application to each other, as their standby. Hubs do not
+    /// connect to each other, so they would never meet.
+    pub(super) fn introduce_hubs(
+        &self,
+        app: AppUid,
+        epoch: Epoch,
+        records: &Opaque,
+        out: &mut Vec<HomeOutput>,
+    ) {
+        let Some(stored) =
+            self.backups.get(&app).filter(|it| it.epoch > epoch && it.epoch.owner != epoch.owner)
+        else {
+            return;
+        };
+        if [stored.epoch.owner, epoch.owner].iter().all(|home| self.peers.overview.hubs.contains(home)) {
+            for (to, records) in [(epoch.owner, &stored.records), (stored.epoch.owner, records)] {
+                let answer = BackupAnswer::Stored(records.clone());
+                out.push(HomeOutput::Send { to, message: ControlMessage::BackupReply { app, answer } });
+            }
+        }
+    }
+
+    /// Handles another hub's backup that a standby has passed on. One of the two must have taken over from the other.
+    pub(super) fn meet_hub_through(
+        &mut self,
+        standby: MemberId,
+        uid: AppUid,
+        records: &[u8],
+        out: &mut Vec<HomeOutput>,
+    ) {
+        let Some(local) = self.app(uid).filter(|app| app.backup_recipients.contains(&standby)) else {
+            return;
+        };
+        let Some(other) = App::from_backup(uid, records).filter(|it| it.epoch.owner != self.config.id) else {
+            return;
+        };
+        if other.former_home == Some(self.config.id) || local.former_home == Some(other.epoch.owner) {
+            self.meet(uid, &other, true, out);
+        }
+    }
+
+    fn meet(&mut self, uid: AppUid, other: &App, is_hub: bool, out: &mut Vec<HomeOutput>) {
+        let Some(local) = self.app(uid) else { return };
+        let epoch = other.epoch;
         if local.retired {
             // The successor may since have given an assignment of the same number, whose leader ignores this home.
-            let common = common_mandates(uid, local, &other);
+            let common = common_mandates(uid, local, other);
             if !common.is_empty() && self.backups.get(&uid).is_some_and(|backup| backup.epoch == epoch) {
                 self.record(HomeRecord::Retired { app: uid, common }, out);
             }
             return;
         }
         let mut log = local.change_log();
-        match self.verdict(local, &other) {
+        match self.verdict(local, other, is_hub) {
             Verdict::Wait => {}
-            Verdict::Prevail => self.prevail(uid, &other, log, out),
+            Verdict::Prevail => self.prevail(uid, other, log, out),
             Verdict::Overrule => {
                 log.overrule(&other.change_log());
-                self.prevail(uid, &other, log, out);
+                self.prevail(uid, other, log, out);
             }
             Verdict::Retire => {
                 let name = local.spec.context.name.clone();
-                out.extend(conflict(&other, local));
+                out.extend(conflict(other, local));
                 self.record(
-                    HomeRecord::Retired { app: uid, common: common_mandates(uid, local, &other) },
+                    HomeRecord::Retired { app: uid, common: common_mandates(uid, local, other) },
                     out,
                 );
                 out.push(HomeOutput::Note(HomeNote::Superseded(uid, name, epoch)));
@@ -198,9 +246,8 @@ impl Home {
         }
     }
 
-    fn verdict(&self, local: &App, other: &App) -> Verdict {
+    fn verdict(&self, local: &App, other: &App, is_hub: bool) -> Verdict {
         let sender = other.epoch.owner;
-        let is_hub = self.peers.overview.hubs.contains(&sender);
         let was_taken_from =
             local.taken_over && local.former_home == Some(sender) && other.epoch < local.epoch;
         let may_be_home = is_hub || was_taken_from || local.possible_adopters.contains_key(&sender);

@@ -1,7 +1,8 @@
 //! Tests of `codeco take-over`, by which a hub becomes the home of an application whose home is gone.
 
-use super::adoption::{OLD, home_and_keeper};
+use super::adoption::{KEEPER, OLD, adoptable, home_and_keeper};
 use super::*;
+use crate::home::PeerOverview;
 
 /// Lets `hub` take over the application of `old`.
 fn take_over(hub: &mut Fixture, old: &Fixture) -> Result<Vec<(MemberId, M)>, TakeOverError> {
@@ -48,4 +49,49 @@ fn take_over_is_announced_to_every_leader_before_any_offer_and_until_the_holders
         hub.report_accepted(hub.holder(index), index, 1);
     }
     assert_eq!(announced_to(&hub.advance(Micros::from_secs(30))), []);
+}
+
+/// Delivers the messages between homes until none is left.
+fn exchange(homes: &mut [(MemberId, &mut Fixture)], from: MemberId, sent: Vec<(MemberId, M)>) {
+    for (to, message) in sent.into_iter().filter(|(_, message)| message.is_between_homes()) {
+        if let Some((_, home)) = homes.iter_mut().find(|(id, _)| *id == to) {
+            let answers = home.receive_backup_message(from, message);
+            // Hubs have no connection to each other.
+            exchange(
+                homes,
+                to,
+                answers.into_iter().filter(|(next, _)| [to, *next].contains(&KEEPER)).collect(),
+            );
+        }
+    }
+}
+
+#[test]
+fn former_hub_steps_down_by_way_of_a_standby_and_its_change_is_reported() {
+    for has_changed in [false, true] {
+        let (mut old, mut standby) = home_and_keeper(PartitionPolicy::Fence);
+        standby.feed(HomeInput::Peers(PeerOverview { hubs: [OLD, HOME].into(), ..PeerOverview::default() }));
+        let mut hub = Fixture::new();
+        hub.feed_keepers(&[KEEPER]);
+        take_over(&mut hub, &old).unwrap();
+        if has_changed {
+            let mut spec = adoptable(PartitionPolicy::Fence);
+            spec.manifest_json = "changed".into();
+            spec.services[0].replicas = 3;
+            old.apply(spec);
+        }
+        let mut old = Fixture::for_member(OLD, old.journal);
+        old.feed_keepers(&[KEEPER]);
+        for _ in 0..20 {
+            let sent = [(HOME, hub.advance(Micros::from_secs(1))), (OLD, old.advance(Micros::from_secs(1)))];
+            for (from, sent) in sent {
+                let to_standby = sent.into_iter().filter(|(to, _)| *to == KEEPER).collect();
+                exchange(&mut [(OLD, &mut old), (HOME, &mut hub), (KEEPER, &mut standby)], from, to_standby);
+            }
+        }
+        assert!(old.home.apps().all(|(_, app)| app.retired));
+        assert!(!hub.home.app(AppUid(1)).unwrap().deleting);
+        let mut notes = old.notes.iter().chain(&hub.notes);
+        assert_eq!(notes.any(|note| matches!(note, HomeNote::ChangeConflict { .. })), has_changed);
+    }
 }
