@@ -27,18 +27,19 @@ impl Mandate {
             self.change.duplicate = Some(held.token.min(reported.brief.token));
         }
     }
-
-    /// Returns `true` for a copy that cannot serve in place of its successor. If their version is broken, it would hold
-    /// its node's ports and resources for ever.
-    pub(super) fn is_unready_duplicate(&self, token: Token, run: RunPhase) -> bool {
-        self.change.duplicate == Some(token)
-            && matches!(run, RunPhase::Starting | RunPhase::Failed)
-            && matches!(self.stage, Stage::Held(held) if held.token > token)
-            && self.change.outgoing.as_ref().is_none_or(|old| old.placement.token != token)
-    }
 }
 
 impl Lead {
+    /// Returns `true` for a copy that cannot serve in place of its successor. If their version is broken, it would hold
+    /// its node's ports and resources for ever.
+    pub(super) fn is_unready_duplicate(&self, replica: &ReplicaId, m: &Mandate, token: Token) -> bool {
+        let mut listed = self.members.values().filter_map(|member| member.copy(replica, token));
+        m.change.duplicate == Some(token)
+            && matches!(m.stage, Stage::Held(held) if held.token > token)
+            && m.change.outgoing.as_ref().is_none_or(|old| old.placement.token != token)
+            && listed.any(|copy| matches!(copy.run, RunPhase::Starting | RunPhase::Failed))
+    }
+
     /// Adopts a reported copy that is missing from this lead's records.
     pub(super) fn adopt_unknown(
         &mut self,

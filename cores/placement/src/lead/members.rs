@@ -134,6 +134,7 @@ impl Lead {
             duration: if rest.is_some() { Micros(0) } else { self.config.lease.duration },
             revoke,
         };
+        debug_assert!(self.is_order_current(now, &grant), "the elector would drop every grant to this node");
         self.send(from, grant, out);
         self.send_in_place_updates(now, from, out);
     }
@@ -311,6 +312,7 @@ impl Lead {
         // - its mandate is recalled or parked;
         // - its replacement is ready, or was and now serves as the outgoing copy;
         // - it is the outgoing copy of what has become a job, and that needs no copy now;
+        // - it has the version of its replacement, and is no more ready;
         // - it belongs to another mandate;
         // - another copy has been given its exclusive source; or
         // - it has not started yet, and another copy may exist: the lead's takeover is incomplete
@@ -322,6 +324,7 @@ impl Lead {
                 || m.change.outgoing.as_ref().is_some_and(|it| it.placement.token > token)
                 || (matches!(m.stage, Stage::Held(_)) && super::is_available(m.placed.run))
                 || (m.has_ended() && m.change.outgoing.as_ref().is_some_and(|it| it.placement.token == token))
+                || self.is_unready_duplicate(replica, m, token)
                 || (m.epoch, m.mandate) != (token.epoch, token.mandate)
                 || self.shares_exclusive_source(replica, token)
                 || ((!self.ready || m.stage.placement().is_some()) && self.waits_for_a_lease(replica, token))
@@ -363,9 +366,7 @@ impl Lead {
                 revoke.push((replica, token));
                 continue;
             }
-            if mandate.is_unready_duplicate(token, brief.run)
-                || (mandate.stage.placement().is_none_or(|p| p.token != token)
-                    && self.should_stop(&replica, token))
+            if mandate.stage.placement().is_none_or(|p| p.token != token) && self.should_stop(&replica, token)
             {
                 let name = self.name_of(node);
                 out.push(LeadOutput::Note(LeadNote::Revoked(replica.clone(), name, token)));

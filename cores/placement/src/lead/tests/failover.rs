@@ -159,5 +159,6 @@ fn copy_of_a_returning_node_stays_beside_an_unready_successor_only_if_it_may_ser
         let is_revoked =
             any_sent(&sent, |it| matches!(it, M::LeaseGrant { revoke, .. } if !revoke.is_empty()));
         assert_eq!(!is_revoked, stays, "{generation} {run:?}");
+        assert!(sent.iter().all(|(_, order)| harness.lead.is_order_current(harness.now, order)));
     }
 }
