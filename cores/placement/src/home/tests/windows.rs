@@ -65,3 +65,15 @@ fn closed_window_does_not_protect_a_version_that_a_rollout_has_broken() {
         assert_eq!(fleet.versions(), [later], "{phase:?}");
     }
 }
+
+#[test]
+fn closed_window_does_not_keep_a_broken_version_that_holds_up_a_drain() {
+    let mut fleet = Fleet::running(1, manifest(1, "replicas: 1"));
+    fleet.set_phase(0, 2, RunPhase::Starting);
+    fleet.apply(manifest(2, "replicas: 1"));
+    fleet.set_label(0, WINDOW_LABEL, "never");
+    fleet.apply(manifest(1, "replicas: 1"));
+    fleet.change(0, |held| held.leaving = DrainOutlook::MovableInCluster);
+    fleet.run(120);
+    assert_eq!(fleet.versions(), [1]);
+}

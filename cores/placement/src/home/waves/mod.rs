@@ -193,7 +193,11 @@ impl Home {
             && (held.phase == Some(RunPhase::Failed)
                 || held.rolling.is_some_and(|pick| pick.generation == service.spec.generation)
                 || self.wall.last_pass.since(app.waves.since) >= START_WAIT);
-        !is_exempt && !service.spec.is_job() && self.is_window_closed(app, service, &held.cluster)
+        let holds_up_drain = self.is_leaving(held) && held.is_broken(&service.spec);
+        !is_exempt
+            && !holds_up_drain
+            && !service.spec.is_job()
+            && self.is_window_closed(app, service, &held.cluster)
     }
 
     /// Returns the permission to update an outdated copy.
