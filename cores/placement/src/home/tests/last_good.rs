@@ -340,3 +340,15 @@ fn change_of_each_takes_replicas_from_a_cluster_only_in_its_wave() {
         assert_eq!(running, versions);
     }
 }
+
+#[test]
+fn waves_are_not_complete_when_the_only_cluster_that_a_change_concerns_is_lost() {
+    let spared = "overrides: [{clusters: [edge-0], containers: [{name: c, image: v1}]}]";
+    let mut fleet = with_bad_version(2, &format!("{CANARY}, {spared}"));
+    fleet.full = vec![0];
+    fleet.disconnect(1);
+    let name = fleet.clusters[1].name.clone();
+    fleet.call(|home, now, out| home.cluster_lost(now, &name, out));
+    fleet.run(30);
+    assert_ne!(fleet.rollout().phase, RolloutPhase::Complete);
+}

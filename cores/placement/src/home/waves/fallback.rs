@@ -219,10 +219,7 @@ impl Home {
         let is_interrupted =
             app.last_good.contains_key(service.name.as_str()) && app.generation > service.spec.generation;
         let sites = self.survey(app, service);
-        // A replica without a cluster may yet go to one that the change concerns.
-        let is_unplaced =
-            |index| app.replica(&service.name, index).is_some_and(|entry| entry.mandate.is_none());
-        let has_work = sites.values().any(Survey::has_work) || app.wanted(service).any(is_unplaced);
+        let has_work = sites.values().any(Survey::has_work) || app.has_unplaced_replica(service);
         let is_proof = |(cluster, site): (&&ClusterName, &Survey)| {
             let is_spared = app.unchanged_since(service, cluster) < service.spec.generation;
             site.serving > 0 && (site.is_changed || !is_interrupted) && !(is_spared && has_work)

@@ -136,6 +136,12 @@ impl App {
             && matches!(state, Some(SiteState::Updating | SiteState::Unready | SiteState::Updated))
     }
 
+    /// Returns `true` if a replica has no cluster. It may yet go to one that a change concerns.
+    fn has_unplaced_replica(&self, service: &ServiceSpec) -> bool {
+        self.wanted(service)
+            .any(|index| self.replica(&service.name, index).is_none_or(|it| it.mandate.is_none()))
+    }
+
     /// Returns `true` if a service has waves, and none has admitted a cluster yet.
     pub(super) fn is_before_wave(&self, service: &ServiceSpec, cluster: &ClusterName) -> bool {
         if self.waves.generation != self.generation {
@@ -343,10 +349,8 @@ impl Home {
             run.spared_groups = &run.spared_groups - &groups_of(&facts);
         }
         let before = run.phase;
-        // A rollout whose replicas all lack a cluster has nothing to update, but has proven nothing.
-        let has_placed_none = app.count_wanted(service) > 0
-            && app.mandates_of(&service.name).next().is_none()
-            && facts.is_empty();
+        // A rollout whose replicas lack a cluster, or are spared, has nothing to update, but has proven nothing.
+        let has_placed_none = facts.is_empty() && app.has_unplaced_replica(service);
         run.awaits_placement = has_placed_none || self.is_placing(app, service);
         run.has_soaked_before = app.has_soaked_before(service);
         let admitted = run.advance(now, policy, &facts);
