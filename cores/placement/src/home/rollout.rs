@@ -284,6 +284,7 @@ impl Planner<'_> {
                 _ if is_serving => Health::Serving,
                 _ if held.is_broken(&service.spec) => Health::Broken,
                 Some(RunPhase::Waiting) if !home.has_just_arrived(held) => Health::Broken,
+                _ if held.readiness.relapses() > 0 => Health::Starting,
                 _ if running.is_some_and(|running| app.is_last_good(service, running)) => {
                     Health::StartingLastGood
                 }

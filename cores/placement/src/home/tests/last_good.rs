@@ -288,11 +288,20 @@ fn of_two_broken_copies_only_one_stays_once_there_is_a_newer_version() {
 fn replica_that_starts_in_the_last_good_version_is_updated_only_once_it_serves() {
     let mut fleet = Fleet::running(1, manifest(1, "replicas: 1"));
     fleet.set_phase(0, 1, RunPhase::Starting);
+    // The same copy has crashed, and may go on doing so.
     fleet.apply(manifest(2, "replicas: 1"));
-    assert_eq!((fleet.versions(), fleet.waits()), (vec![1], vec![(0, RolloutWait::Start)]));
-    fleet.set_phase(0, 1, RunPhase::Ready);
-    fleet.run(1);
     assert_eq!(fleet.versions(), [2]);
+
+    let mut fleet = Fleet::running(2, manifest(1, "replicas: 1"));
+    fleet.set_phase(1, 1, RunPhase::Starting);
+    fleet.full = vec![0];
+    fleet.apply(manifest(1, "replicas: 2"));
+    fleet.apply(manifest(2, "replicas: 2, disruptionBudget: {maxUnavailable: 2}"));
+    assert_eq!(fleet.versions(), [1, 1]);
+    assert!(fleet.waits().contains(&(1, RolloutWait::Start)));
+    fleet.set_phase(1, 1, RunPhase::Ready);
+    fleet.run(1);
+    assert_eq!(fleet.versions(), [1, 2]);
 }
 
 #[test]
