@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::demands::{PlaceRules, Priority, REGION_LABEL};
 use codeco_protocol::ids::{ClusterName, ServiceName};
-use codeco_protocol::messages::{BidLine, FilterReason};
+use codeco_protocol::messages::{BidLine, FilterReason, RunPhase};
 use codeco_protocol::taints::tolerations_of;
 use codeco_protocol::units::{BitsPerSecond, BootTime, MilliWatts};
 use codeco_protocol::workload::ChannelSpec;
@@ -201,6 +201,10 @@ impl Home {
         for (key, held) in others.filter(|(_, held)| held.cluster != *here) {
             // Replicas whose data is in a zone that cannot take them all would otherwise wait for each other.
             if key > own && held.waits_for.as_ref().is_some_and(|wait| wait.awaits_data) {
+                continue;
+            }
+            // The job of an earlier version runs nothing, and its update may wait for the replica that it would keep out.
+            if held.phase == Some(RunPhase::Finished) && !held.is_parked() && !service.spec.is_job() {
                 continue;
             }
             let node = held.accepted.as_ref().map(|(_, node, _)| node);

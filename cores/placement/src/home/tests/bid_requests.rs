@@ -95,3 +95,19 @@ fn request_above_the_free_cpu_is_placed_only_if_it_is_admitted_by_usage() {
         assert_eq!(offers(&fixture.answer_bids(&asked, EAST)).len(), offered, "{cpu:?}");
     }
 }
+
+#[test]
+fn finished_job_of_an_earlier_version_takes_no_place_in_its_zone() {
+    let mut fixture = Fixture::new();
+    describe_clusters(&mut fixture, |facts| facts.traits.zones = vec![("n".parse().unwrap(), "hall".into())]);
+    let mut spec = app(2, 100);
+    spec.services[0].spread.per_zone = Some(1);
+    place_where(&mut fixture, spec, |lead, replica| (lead == EAST) == (replica.index == 0));
+    let held = fixture.home.replica_mut(&replica(0)).unwrap().mandate.as_mut().unwrap();
+    held.phase = Some(RunPhase::Finished);
+    let counted = |(_, message): (MemberId, M)| match message.into_parts().0 {
+        M::Offer { replica, rules, .. } if replica.index == 1 => Some(rules.zones_elsewhere),
+        _ => None,
+    };
+    assert_eq!(fixture.advance(Micros::from_secs(11)).into_iter().find_map(counted), Some(vec![]));
+}
