@@ -147,7 +147,17 @@ impl App {
         // A home that has restarted knows only that the present version has them.
         let present = self.service(&replica.service).filter(|service| service.spec.local_data().is_some());
         let since = self.data_since.get(&replica.service).or(present.map(|service| &service.spec.generation));
-        since.is_none_or(|since| running.is_some_and(|running| running < *since))
+        since.is_none_or(|since| {
+            running.is_some_and(|running| {
+                running < *since && !self.is_last_good_with_data(&replica.service, running)
+            })
+        })
+    }
+
+    /// The last good version still starts copies, also if a version without volumes has come after it.
+    fn is_last_good_with_data(&self, service: &ServiceName, generation: u64) -> bool {
+        let good = self.last_good.get(service.as_str()).map(|good| &good.service().spec);
+        good.is_some_and(|spec| spec.generation == generation && spec.local_data().is_some())
     }
 
     fn was_recalled_with_data(&self, key @ (service, index): &Key) -> bool {
@@ -293,7 +303,8 @@ impl Home {
         let service = app
             .service(&replica.service)
             .filter(|service| app.is_up_to_date_in(service, cluster, generation));
-        let had_data = app.data_since.get(&replica.service).is_some_and(|since| generation >= *since);
+        let had_data = app.data_since.get(&replica.service).is_some_and(|since| generation >= *since)
+            || app.is_last_good_with_data(&replica.service, generation);
         let has_data =
             service.map(|service| service.spec.local_data().is_some()).or(had_data.then_some(true));
         let is_current = |entry: &&mut HomeReplica| {

@@ -318,3 +318,21 @@ fn data_is_in_the_cluster_of_the_copy_that_stays_after_a_reconnect() {
     let data = fleet.app().data_of(&(replica(0).service, 0));
     assert_eq!(data.unwrap().0, &fleet.clusters[0].name);
 }
+
+#[test]
+fn last_good_version_has_data_although_a_later_one_had_no_volumes() {
+    let version = |number, replicas, has_claim| {
+        let mut spec = manifest(number, &format!("replicas: {replicas}, rollout: {{waves: [1, 100%]}}"));
+        if has_claim {
+            spec.services[0].spec.pod_spec_json = pod_with(CLAIM);
+        }
+        spec
+    };
+    let mut fleet = Fleet::running(2, version(1, 1, true));
+    fleet.full = vec![0];
+    fleet.apply(version(2, 1, false));
+    fleet.apply(version(3, 1, true));
+    fleet.apply(version(3, 2, true));
+    assert_eq!(fleet.assignment_of(1), Some((1, 1)));
+    assert!(fleet.app().data_of(&(replica(1).service, 1)).is_some());
+}
