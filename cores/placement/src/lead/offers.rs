@@ -264,8 +264,9 @@ impl Lead {
         let replaces_lost_copy = (is_retried
             || (search.cause.keeps_its_version() && !search.unplaceable_reported))
             && !mandate.needs_no_copy();
-        let is_permitted =
-            replace != ReplacePolicy::Keep || only_orders_runs(&offer.spec, mandate.spec.generation);
+        let is_permitted = replace != ReplacePolicy::Keep
+            || mandate.runs_generation(offer.spec.generation)
+            || only_orders_runs(&offer.spec, mandate.spec.generation);
         // A repeated Commit carries the newest specification, which the sources that were chosen must still suit.
         let is_committing_sources =
             matches!(mandate.stage, Stage::Committing(_)) && offer.spec.needs() != mandate.needs;

@@ -25,6 +25,12 @@ impl Mandate {
         self.reporting.rollback.filter(is_in_force).as_ref().map_or(Extensions::NONE, Extensions::of)
     }
 
+    /// Returns `true` if the held copy has this generation. After an abandoned update it may be newer than the
+    /// specification.
+    pub(super) fn runs_generation(&self, generation: u64) -> bool {
+        matches!(self.stage, Stage::Held(_)) && self.placed.generation == generation
+    }
+
     /// Returns `true` if neither the specification nor the copy has gone beyond what a rollback can undo.
     fn may_follow(&self, rollback: Rollback) -> bool {
         (rollback.restored..=rollback.newest).contains(&self.spec.generation)
@@ -45,7 +51,9 @@ impl Lead {
         let Some(m) = self.mandates.get(&offer.replica) else { return offer };
         let offered = offer.spec.generation;
         // The rollback has overtaken this offer. The home relies on its never being taken.
-        if m.reporting.rollback.is_some_and(|known| known.restored < offered && offered < known.newest) {
+        let is_overtaken =
+            m.reporting.rollback.is_some_and(|known| known.restored < offered && offered < known.newest);
+        if is_overtaken && !m.runs_generation(offered) {
             offer.spec.generation = 0;
             offer.permission = (ReplacePolicy::Keep, None);
             return offer;

@@ -93,3 +93,14 @@ fn rollback_is_not_confirmed_once_its_copy_has_ended() {
     assert!(any_sent(&sent, |m| matches!(m, M::Accepted { .. })), "{sent:?}");
     assert_eq!(confirmation(&sent), None);
 }
+
+#[test]
+fn specification_catches_up_with_a_newer_copy_without_a_permission() {
+    let (mut harness, first) = (Harness::with_nodes(), workloads::Workload::of_app(1));
+    first.run(&mut harness);
+    // An abandoned update has restored the last good version, and then kept an outgoing copy of a later one.
+    let m = harness.lead.mandates.get_mut(&first.replica).unwrap();
+    (m.placed.generation, m.reporting.rollback) = (2, Some(Rollback { restored: 1, newest: 3 }));
+    let sent = first.next_version(ReplacePolicy::Keep).offer(&mut harness);
+    assert_eq!((first.state(&harness).spec.generation, find_reserve(&sent)), (2, None));
+}
