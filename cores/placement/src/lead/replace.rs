@@ -36,6 +36,8 @@ const REPLACEMENTS_PER_PASS: usize = 32;
 /// The time a ready copy is still assumed to be ready while its restarted agent waits for the runtime's
 /// status.
 const READY_GRACE: Micros = Micros::from_secs(5);
+/// A copy that starts over again this soon after a grace gets no other, or a crash loop could never be replaced.
+const CRASH_LOOP_WITHIN: Micros = Micros::from_secs(30);
 
 /// A copy that keeps serving until its replacement is ready.
 #[derive(Debug, Clone, PartialEq)]
@@ -610,7 +612,10 @@ impl Mandate {
             return false;
         }
         // A ready copy seems unready, but has not failed. Its agent may just have restarted.
-        if is_available(self.placed.run) && !is_available(run) && run != RunPhase::Failed {
+        let last_grace = self.placed.ready_grace_until;
+        let is_crash_loop =
+            run == RunPhase::Starting && last_grace != BootTime(0) && now < last_grace + CRASH_LOOP_WITHIN;
+        if is_available(self.placed.run) && !is_available(run) && run != RunPhase::Failed && !is_crash_loop {
             self.placed.ready_grace_until = now + READY_GRACE;
         }
         // A replacement that has waited for the end of a run goes on at once.

@@ -287,3 +287,19 @@ fn rejected_update_is_tried_again_only_while_the_home_permits_it() {
         assert_eq!(find_reserve(&sent).is_some(), is_retried);
     }
 }
+
+#[test]
+fn outdated_copy_is_assumed_to_serve_after_its_first_relapse_but_not_in_a_crash_loop() {
+    for (relapses, is_stopped) in [(1, false), (2, true)] {
+        let mut harness = Harness::with_nodes();
+        let first = workloads::Workload::of_app(1).with(|it| it.spec.partition = PartitionPolicy::Fence);
+        first.run(&mut harness);
+        for _ in 0..relapses {
+            first.report(&mut harness, RunPhase::Ready);
+            workloads::pass_time(&mut harness, 6_000, &[]);
+            first.report(&mut harness, RunPhase::Starting);
+        }
+        let sent = first.next_version(ReplacePolicy::Overlap).offer(&mut harness);
+        assert_eq!(workloads::orders_close(&sent), is_stopped, "{relapses}");
+    }
+}
