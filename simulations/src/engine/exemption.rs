@@ -25,7 +25,8 @@ pub(crate) enum Exemption {
     /// An event has reported that another home's change was kept. Partitioned homes cannot order their requests, and
     /// `take-over` declares a home lost with all that only it knew.
     ReportedConflict,
-    /// The run had to leave its node amid faults. A drain does not wait for a copy that has long seemed unready.
+    /// The run had to leave its node amid faults, or was outdated when a reboot began it anew. Neither a drain nor an
+    /// update waits for a copy that has long seemed unready.
     SeemedUnready,
     /// The oracle cannot tell whether a node meets the service's `ASSURED` channel or energy limit, or the spread
     /// of a job.

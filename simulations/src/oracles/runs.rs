@@ -365,8 +365,10 @@ impl Runs {
             || history.is_given_up(host, copy);
         let must_leave = history.was_drained(scene, host, copy)
             || history.has_cause(replica, *token, StopCause::SourceLost);
+        let is_resumed_late = history.has_started_again(replica, *token)
+            && history.versions(replica).any(|it| it.generation > spec.generation);
         let exemption = Exemption::SeemedUnready
-            .when(must_leave && scene.setup().weather != Weather::Calm)
+            .when((must_leave || is_resumed_late) && scene.setup().weather != Weather::Calm)
             .or(ownership.exemption(replica));
         check_unless(exemption, has_reason, Invariant::RunsToItsEnd, || {
             format!("{replica} {token} is stopped on node {host}")
