@@ -15,7 +15,7 @@ pub(crate) enum Exemption {
     GivenUp,
     /// The copy has `coldStart: alone`, and its cluster was declared lost. It starts without asking its home.
     StartsAlone,
-    /// An operator has declared the copy's cluster lost although it was running.
+    /// An operator has declared the copy's cluster lost, or its node gone, although it was running.
     FalseDeclaration,
     /// An operator has restored an older disk, or made a node with an older journal the only voter, and no member that
     /// it reaches knows what happened since.

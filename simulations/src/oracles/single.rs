@@ -153,8 +153,10 @@ impl Single {
             others.chain(originals.map(|(host, it, _)| (*host, it))).filter(|(_, it)| excludes(copy, it));
         let exemption_for = |(other_host, other): &(usize, &Workload)| {
             if other.replica == copy.replica && scene.cluster_of(*other_host) == scene.cluster_of(host) {
-                // Whatever the homes decide, a leader answers for its own cluster.
-                return None;
+                // Whatever the homes decide, a leader answers for its own cluster. No lease stops an `autonomous` copy.
+                let is_unleased = other.spec.partition == PartitionPolicy::Autonomous;
+                return Exemption::FalseDeclaration
+                    .when(is_unleased && history.is_declared_gone(*other_host, other));
             }
             let is_unknown = other.replica.app != copy.replica.app && !scene.do_homes_reach_all_clusters();
             evidence
