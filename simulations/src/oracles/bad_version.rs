@@ -100,7 +100,8 @@ impl BadVersion {
         let is_last_copy = own.map(|(_, it)| it.workload.token).eq([stopped.token]);
         let is_scaled_away = stopped.replica.index >= service.replicas && is_last_copy;
         let is_needed = serving.len() <= service.replicas as usize
-            && !self.broken_replicas(scene, service.replicas).is_empty();
+            && serving.iter().filter(|it| it.index >= service.replicas).count()
+                <= self.broken_replicas(scene, service.replicas).len();
         check(!(is_scaled_away && is_needed), Invariant::Contained, || {
             format!("{} is scaled away, although only {serving:?} serve", stopped.replica)
         })
