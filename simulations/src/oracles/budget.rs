@@ -45,9 +45,10 @@ impl Budget {
                 for service in &spec.services {
                     let budget = self.budgets.entry((*app, service.name.clone())).or_default();
                     *budget = service.max_unavailable.max(*budget);
-                    if service.spec.is_job() {
-                        self.missed.retain(|id| id.app != *app || id.service != service.name);
-                    }
+                    // A replica that has become a job or a spare need not serve.
+                    let needed = if service.spec.is_job() { 0 } else { service.replicas };
+                    self.missed
+                        .retain(|id| id.app != *app || id.service != service.name || id.index < needed);
                 }
                 // A replica that was scaled away counts as a new one if it is wanted again.
                 self.missed.retain(|replica| history.is_counted(replica));
