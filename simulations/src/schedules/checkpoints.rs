@@ -75,7 +75,11 @@ impl Checkpoints {
         checkpoint: Option<&Checkpoint>,
         exemption: Option<Exemption>,
     ) -> Result<(), Violation> {
-        let previous = self.last_run.insert(replica.clone(), token).map(|token| token.to_string());
+        let previous = self.last_run.get(replica).map(Token::to_string);
+        // A copy that starts under a replaced assignment is nobody's predecessor.
+        if exemption.is_none() || self.last_run.get(replica) < Some(&token) {
+            self.last_run.insert(replica.clone(), token);
+        }
         let text = checkpoint.map(|checkpoint| checkpoint.reference.as_str());
         let is_fresh_flag_correct =
             checkpoint.is_none_or(|checkpoint| !checkpoint.fresh || text == previous.as_deref());
