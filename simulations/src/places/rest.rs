@@ -105,8 +105,10 @@ impl<S: Scene> Judged<'_, S> {
         // A copy under a lost mandate proves no version, nor does one without its sources or on a cordoned node.
         let mut current = copies.iter().filter(|(host, copy)| {
             let place = scene.place_of(*host, copy);
+            let held = scene.lead(scene.cluster_of(*host)).and_then(|lead| mandate_of(lead, &copy.replica));
             !scene.awaits_survivor(&copy.replica, copy.token.mandate)
                 && has_sources(scene, *host, &copy.spec, &place)
+                && held.and_then(Mandate::without_source).is_none()
                 && !standings.contains(&(Standing::Cordoned, place))
         });
         // A wave needs one healthy cluster, so a group without any waits.
