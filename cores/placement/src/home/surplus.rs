@@ -5,6 +5,7 @@
 
 use codeco_protocol::ids::ServiceName;
 use codeco_protocol::messages::{DrainOutlook, RunPhase};
+use codeco_protocol::workload::PartitionPolicy;
 
 use super::{App, Home, HomeMandate, ServiceSpec};
 use crate::rules::Rule;
@@ -18,6 +19,8 @@ enum Cover {
     Leaving,
     /// It has an earlier version and is restarting, as after the loss of its node.
     Recovering,
+    /// Its update has yet to serve, so its old copy may still run beside the new one.
+    Overlapping,
 }
 
 impl App {
@@ -45,8 +48,15 @@ impl App {
 
 impl Home {
     fn as_cover(&self, app: &App, service: &ServiceSpec, held: &HomeMandate) -> Option<Cover> {
-        if held.rolling.is_some() || held.recalling {
+        if held.recalling {
             return None;
+        }
+        if held.rolling.is_some() {
+            let may_overlap = service.spec.partition == PartitionPolicy::Autonomous
+                && held.phase == Some(RunPhase::Starting)
+                && held.reported_generation() == Some(service.spec.generation)
+                && !self.is_leaving(held);
+            return may_overlap.then_some(Cover::Overlapping);
         }
         match held.phase {
             // After a rollback, the good copies count as updated.

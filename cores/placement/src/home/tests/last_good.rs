@@ -361,3 +361,14 @@ fn waves_are_not_complete_when_the_only_cluster_that_a_change_concerns_is_lost()
     fleet.run(30);
     assert_ne!(fleet.rollout().phase, RolloutPhase::Complete);
 }
+
+#[test]
+fn surplus_replica_that_is_being_updated_is_the_cover_of_last_resort() {
+    let placement = |replicas| format!("replicas: {replicas}, disruptionBudget: {{maxUnavailable: 2}}");
+    let mut fleet = with_bad_version(1, &placement(2));
+    fleet.apply(manifest(2, &placement(1)));
+    // Its old copy may still serve beside the new one.
+    assert!(!is_recalled(&fleet, 1));
+    fleet.apply(manifest(3, &placement(1)));
+    assert!(is_recalled(&fleet, 1));
+}
