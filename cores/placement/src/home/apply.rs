@@ -200,6 +200,10 @@ impl Home {
         }
         // A change that the home makes by itself must not outrank a user's at another home.
         let is_users_edit = trigger != Trigger::Automatic && spec.manifest_json != app.spec.manifest_json;
+        // A home that has restarted has yet to note that the present version has data.
+        if let Some(app) = self.apps.get_mut(&uid) {
+            app.track_versions_with_data();
+        }
         self.mark_fallback(uid, &spec, out);
         for record in super::last_good::records_before(&app, &spec) {
             self.record(record, out);

@@ -336,3 +336,15 @@ fn last_good_version_has_data_although_a_later_one_had_no_volumes() {
     assert_eq!(fleet.assignment_of(1), Some((1, 1)));
     assert!(fleet.app().data_of(&(replica(1).service, 1)).is_some());
 }
+
+#[test]
+fn restarted_home_remembers_that_the_version_before_a_change_had_volumes() {
+    let mut fixture = Fixture::with_data(DataPolicy::Stay);
+    fixture = Fixture::from_journal(fixture.journal);
+    let mut changed = with_claim(1, DataPolicy::Stay);
+    changed.services[0].spec.resources.cpu = MilliCpu(200);
+    fixture.advance(Micros::from_secs(10));
+    assert_eq!(fixture.home.app(AppUid(1)).unwrap().generation, 1);
+    fixture.apply(changed);
+    assert_eq!(fixture.home.app(AppUid(1)).unwrap().data_since[&replica(0).service], 1);
+}
