@@ -61,7 +61,10 @@ impl<S: Scene> Judged<'_, S> {
             (true, false) if scaling.min == 0 => {
                 let has_room =
                     self.scene.hosts().any(|it| self.scene.can_run(it, self.app, self.service, place));
-                let may_stay = self.may_await_data(place) || has_data(&self.service.spec);
+                // It may wake at any moment, so it leaves its cluster only if it may stop first.
+                let is_held = self.service.max_unavailable == 0
+                    && !self.scene.is_cluster_selected(cluster, self.service);
+                let may_stay = is_held || has_data(&self.service.spec);
                 Some(if has_room && !may_stay { Standing::Unsettled } else { Standing::Blocked })
             }
             _ => None,
