@@ -79,6 +79,9 @@ impl Data {
             });
             // After a change of `each` the place of an outdated copy is gone, and would be a new one if it came back.
             if is_reported
+                && scene
+                    .home_of(copy.replica.app)
+                    .is_some_and(|(_, app)| app.wants(&copy.replica.service, copy.replica.index))
                 && scene.service_of(&copy.replica).is_some_and(|it| it.spec.each() == copy.spec.each())
             {
                 self.last_ready.insert(scene.place_of(host, copy), (host, copy.clone()));
