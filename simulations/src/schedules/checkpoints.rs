@@ -90,6 +90,10 @@ impl Checkpoints {
         let author = text.and_then(|text| self.checkpoint_authors.get(&(replica.clone(), text.to_owned())));
         let acknowledged =
             self.acknowledged_at_commit.get(&(replica.clone(), token)).and_then(Option::as_ref);
+        // Its successors continue from this copy.
+        if exemption.is_some() && author < acknowledged {
+            self.acknowledged.remove(replica);
+        }
         // `None` orders below any token: receiving no checkpoint is fine only if none was acknowledged.
         check_unless(exemption, author >= acknowledged, Invariant::HandOver, || {
             format!("{replica} {token} received {text:?}, but {acknowledged:?} left a newer checkpoint")
