@@ -1,6 +1,6 @@
 //! The requests that users send to the home of an application.
 
-use codeco_placement::home::{App, AppSpec, Binding, Home};
+use codeco_placement::home::{App, AppSpec, Binding, Home, Progress, RolloutWait};
 use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{CodecoApp, RolloutPhase};
 use codeco_protocol::ids::{AppUid, ServiceName};
@@ -9,7 +9,7 @@ use codeco_protocol::units::BootTime;
 use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator;
 use crate::generator::{Change, Order};
-use crate::operations::{Effect, Environment};
+use crate::operations::{Effect, Environment, Weather};
 use crate::oracles::{Answer, Request};
 use crate::places::Scene;
 
@@ -229,15 +229,25 @@ pub(crate) fn take_over(world: &mut impl Environment, home: usize, app: App) -> 
     Ok(Effect::Given)
 }
 
-/// Takes bad versions and misspelt selectors back, and retries a rollout that flapping has stopped, as users do in the end.
+/// Takes bad versions and misspelt selectors back, and retries a rollout that faults have stopped, as users do in the end.
 pub(crate) fn fix_mistakes(world: &mut impl Environment) -> Result<(), Violation> {
     let is_stopped = |(home, uid, app): &(usize, AppUid, &App)| {
-        let mut rollouts =
-            app.spec.services.iter().filter_map(|it| world.home_at(*home)?.progress(*uid, &it.name).rollout);
-        world.setup().crashed.contains(uid) && rollouts.any(|it| it.phase == RolloutPhase::Stopped)
+        let setup = world.setup();
+        let is_stopped = |progress: Progress| {
+            let has_flapped = setup.generator.flaps && setup.crashed.contains(uid);
+            let has_stalled = progress.waits.values().any(|it| *it == RolloutWait::Retry);
+            (has_flapped && progress.rollout.is_some_and(|it| it.phase == RolloutPhase::Stopped))
+                || (has_stalled
+                    && setup.weather != Weather::Calm
+                    && !app.spec.services.iter().any(generator::is_mistaken))
+        };
+        app.spec
+            .services
+            .iter()
+            .filter_map(|it| Some(world.home_at(*home)?.progress(*uid, &it.name)))
+            .any(is_stopped)
     };
-    let stopped =
-        world.owned_apps().filter(|_| world.setup().generator.flaps).find(is_stopped).map(Target::of);
+    let stopped = world.owned_apps().find(is_stopped).map(Target::of);
     if let Some(target) = stopped.filter(|target| world.is_home_idle(target.home)) {
         world.shared().setup.crashed.remove(&target.uid);
         restart(world, &target)?;
