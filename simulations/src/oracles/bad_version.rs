@@ -27,6 +27,8 @@ pub(crate) struct BadVersion {
     service: ServiceName,
     drains_began: BTreeMap<usize, u64>,
     lost_clusters: BTreeSet<usize>,
+    /// The replicas that a cluster has given back. The new version may be their fix, so they try it out of turn.
+    declined: BTreeSet<u32>,
 }
 
 fn has_moved(scene: &impl Scene, copy: &Workload) -> bool {
@@ -35,10 +37,19 @@ fn has_moved(scene: &impl Scene, copy: &Workload) -> bool {
 
 impl BadVersion {
     pub(crate) fn new(app: AppUid, service: ServiceName) -> Self {
-        Self { app, service, drains_began: BTreeMap::new(), lost_clusters: BTreeSet::new() }
+        Self {
+            app,
+            service,
+            drains_began: BTreeMap::new(),
+            lost_clusters: BTreeSet::new(),
+            declined: BTreeSet::new(),
+        }
     }
 
-    pub(super) fn observe(&self, scene: &impl Scene, seen: Observation<'_>) -> Result<(), Violation> {
+    pub(super) fn observe(&mut self, scene: &impl Scene, seen: Observation<'_>) -> Result<(), Violation> {
+        if let Observation::HomeNote(HomeNote::HandedBack(replica, ..)) = seen {
+            self.declined.insert(replica.index);
+        }
         match seen {
             Observation::Started { .. } => self.check_spread(scene),
             Observation::Stopping { host, process } if process.runs() => {
@@ -83,7 +94,9 @@ impl BadVersion {
     fn check_spread(&self, scene: &impl Scene) -> Result<(), Violation> {
         let Some(service) = scene.service(self.app, &self.service) else { return Ok(()) };
         let broken = self.broken_replicas(scene, service.replicas);
-        check(broken.len() <= service.max_unavailable.max(1) as usize, Invariant::Contained, || {
+        let allowed =
+            service.max_unavailable.max(1) as usize + usize::from(!broken.is_disjoint(&self.declined));
+        check(broken.len() <= allowed, Invariant::Contained, || {
             format!("the replicas {broken:?} of {} have the bad version", self.service)
         })
     }

@@ -122,6 +122,6 @@ impl Oracles {
                 crate::usage::check_mandate(record)?;
             }
         }
-        self.bad_version.as_ref().map_or(Ok(()), |oracle| oracle.observe(scene, seen))
+        self.bad_version.as_mut().map_or(Ok(()), |oracle| oracle.observe(scene, seen))
     }
 }
