@@ -259,7 +259,9 @@ impl Planner<'_> {
             _ if self.moves_without_update(index, held, pick) => Some(RolloutWait::Halt),
             Clearance::Given => None,
             Clearance::Paused => {
-                pick.is_none_or(|pick| pick.generation != newest).then_some(RolloutWait::Halt)
+                let first = app.unchanged_since(service, &held.cluster);
+                pick.is_none_or(|pick| !(first..=newest).contains(&pick.generation))
+                    .then_some(RolloutWait::Halt)
             }
             Clearance::Withheld(reason) => Some(reason),
         };

@@ -149,3 +149,22 @@ fn cluster_learns_at_once_that_an_override_is_taken_back() {
     fleet.feed(HomeInput::Tick);
     assert_eq!(fleet.each(|held| held.rollback), [Some(Rollback { restored: 1, newest: 3 }); 2]);
 }
+
+#[test]
+fn update_that_has_begun_goes_on_in_a_stopped_wave_after_a_change_for_other_clusters() {
+    let spec = |elsewhere| {
+        let overrides =
+            format!("overrides: [{{clusters: [other], containers: [{{name: c, image: {elsewhere}}}]}}]");
+        format!("replicas: 1, rollout: {{waves: [1, 100%], progressDeadline: 5s}}, {overrides}")
+    };
+    let mut fleet = Fleet::running(1, manifest(1, &spec("v7")));
+    fleet.full = vec![0];
+    fleet.apply(manifest(2, &spec("v7")));
+    fleet.mute = vec![0];
+    fleet.restart_home();
+    fleet.apply(manifest(2, &spec("v8")));
+    fleet.run(10);
+    fleet.mute.clear();
+    fleet.run(20);
+    assert_eq!(fleet.each(|held| held.offered), [(3, ReplacePolicy::StopFirst)]);
+}
