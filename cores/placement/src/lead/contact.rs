@@ -7,7 +7,7 @@
 
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
 use codeco_protocol::messages::{ControlMessage, HeldPhase};
-use codeco_protocol::token::{MandateId, Term};
+use codeco_protocol::token::{Epoch, MandateId, Term};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
@@ -25,8 +25,8 @@ const PAUSE_MIN: Micros = Micros::from_millis(100);
 pub(super) enum RunPermission {
     /// The home has answered recently, or no contact is required.
     Allowed,
-    /// A new lead has asked the home and briefly waits for the answer. Meanwhile it neither grants nor stops
-    /// anything.
+    /// The leader or the home is new, and the leader briefly waits for the first answer. Meanwhile it neither
+    /// grants nor stops anything.
     Pending,
     /// The home's last answer is too old, or it has not confirmed the mandate since a cold start.
     Expired,
@@ -55,14 +55,28 @@ impl Lead {
             return RunPermission::Expired;
         }
         let Some(limit) = m.silence_limit() else { return RunPermission::Allowed };
+        let asking_since = self.leading_since.max(m.holds.rehomed_at);
         match self.contacts.get(&m.home.owner).and_then(|contact| contact.until(limit)) {
             Some(until) if now < until => RunPermission::Allowed,
-            // No answer yet in this term: a new lead gives the home a quarter of a lease.
-            None if now < self.leading_since + Micros(self.config.lease.duration.0 / 4) => {
-                RunPermission::Pending
-            }
+            // The home has a quarter of a lease for its first answer.
+            None if now < asking_since + Micros(self.config.lease.duration.0 / 4) => RunPermission::Pending,
             _ => RunPermission::Expired,
         }
+    }
+
+    /// Passes a replica's assignment to another home.
+    pub(super) fn change_home(
+        &mut self,
+        now: BootTime,
+        replica: ReplicaId,
+        home: Epoch,
+        out: &mut Vec<LeadOutput>,
+    ) {
+        if let Some(m) = self.mandates.get_mut(&replica).filter(|m| m.home.owner != home.owner) {
+            m.holds.rehomed_at = now;
+        }
+        self.record(LeadRecord::Rehomed { replica: replica.clone(), home }, out);
+        out.push(LeadOutput::Note(LeadNote::Rehomed(replica, home)));
     }
 
     /// Returns the send time of the last request that `home` has answered.

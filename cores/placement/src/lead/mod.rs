@@ -474,9 +474,9 @@ impl Lead {
             M::Recall { epoch, mandate, replica } => {
                 self.handle_recall(now, from, epoch, mandate, &replica, out);
             }
-            M::TakeOver { app, epoch } => self.handle_take_over(from, app, epoch, out),
+            M::TakeOver { app, epoch } => self.handle_take_over(now, from, app, epoch, out),
             M::Extension(kind) => {
-                self.handle_successor(from, &kind, out);
+                self.handle_successor(now, from, &kind, out);
                 self.handle_images_state(now, from, &kind, out);
                 if let Ok(Some(answer)) = kind.get() {
                     self.handle_updated_in_place(now, from, &answer);

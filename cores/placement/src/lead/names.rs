@@ -9,7 +9,7 @@ use codeco_protocol::token::Epoch;
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::PartitionPolicy;
 
-use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate};
+use super::{Lead, LeadOutput, Mandate};
 use crate::rules::Rule;
 
 impl Lead {
@@ -84,14 +84,19 @@ impl Lead {
     }
 
     /// Handles a home's word that its application has another home now. One that cannot be read is repeated.
-    pub(super) fn handle_successor(&mut self, from: MemberId, kind: &Extension, out: &mut Vec<LeadOutput>) {
+    pub(super) fn handle_successor(
+        &mut self,
+        now: BootTime,
+        from: MemberId,
+        kind: &Extension,
+        out: &mut Vec<LeadOutput>,
+    ) {
         let Some((app, home)) = kind.get::<Successor>().ok().flatten().and_then(|it| it.read()) else {
             return;
         };
         let of_sender = self.mandates.of_app(app).filter(|(_, m)| m.home.owner == from && m.home < home);
         for replica in of_sender.map(|(replica, _)| replica.clone()).collect::<Vec<_>>() {
-            self.record(LeadRecord::Rehomed { replica: replica.clone(), home }, out);
-            out.push(LeadOutput::Note(LeadNote::Rehomed(replica, home)));
+            self.change_home(now, replica, home, out);
         }
     }
 
@@ -99,6 +104,7 @@ impl Lead {
     /// The hub is sent all mandates, because its backup may lag.
     pub(super) fn handle_take_over(
         &mut self,
+        now: BootTime,
         from: MemberId,
         app: AppUid,
         home: Epoch,
@@ -109,8 +115,7 @@ impl Lead {
         }
         let of_earlier_homes = self.mandates.of_app(app).filter(|(_, m)| m.home < home);
         for replica in of_earlier_homes.map(|(replica, _)| replica.clone()).collect::<Vec<_>>() {
-            self.record(LeadRecord::Rehomed { replica: replica.clone(), home }, out);
-            out.push(LeadOutput::Note(LeadNote::Rehomed(replica, home)));
+            self.change_home(now, replica, home, out);
         }
         for (replica, m) in self.mandates.of_app(app).filter(|(_, m)| m.home == home) {
             self.send(from, self.holds_message(replica, m), out);

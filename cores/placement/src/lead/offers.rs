@@ -391,8 +391,7 @@ impl Lead {
             return;
         }
         if m.mandate == mandate {
-            self.record(LeadRecord::Rehomed { replica: replica.clone(), home }, out);
-            out.push(LeadOutput::Note(LeadNote::Rehomed(replica.clone(), home)));
+            self.change_home(now, replica.clone(), home, out);
         } else if !m.recalled {
             // The two homes disagree: the previous home gave this mandate after the last one that the new
             // home knows. Recall it in favour of the new home's.

@@ -224,6 +224,8 @@ pub(super) struct Replacement {
 pub(super) struct PlacementHolds {
     /// True if the replica may not run because its home is silent.
     pub(super) suspended: bool,
+    /// The time at which the assignment last passed to another home in this term.
+    pub(super) rehomed_at: BootTime,
     /// True if its last copy was left on a lost node, or may be on a node that has not reported in this term.
     pub(super) on_missing_node: bool,
     /// True once an event has reported that the brake holds this replica.

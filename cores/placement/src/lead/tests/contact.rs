@@ -208,3 +208,23 @@ fn outdated_copy_and_its_successor_each_stop_at_their_own_limit() {
     assert_eq!(stopped(&harness.advance(Micros::from_secs(2), N1, &[brief(second)])), [second]);
     assert_eq!(count_notes(&harness, |note| matches!(note, LeadNote::HomeLost(_))), 2);
 }
+
+#[test]
+fn take_over_stops_a_copy_with_a_limit_only_if_the_hub_does_not_answer() {
+    const HUB: MemberId = MemberId(8);
+    for hub_answers in [true, false] {
+        let mut harness = Harness::with_lost_after();
+        let (token, term) = (harness.token(), harness.lead.term());
+        harness.advance(Micros::from_secs(5), N1, &[brief(token)]);
+        let epoch = Epoch { number: token.epoch.number + 1, owner: HUB };
+        let sent = harness.receive(HUB, M::TakeOver { app: replica().app, epoch });
+        assert_eq!(stopped(&sent), []);
+        for (_, request) in sent {
+            if let (M::Watch { nonce, .. }, true) = (request, hub_answers) {
+                harness.receive(HUB, M::Watched { nonce, term, lost: vec![] });
+            }
+        }
+        let sent = harness.advance(Micros::from_secs(1), N1, &[brief(token)]);
+        assert_eq!(has_close(&sent), !hub_answers);
+    }
+}
