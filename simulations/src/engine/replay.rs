@@ -83,7 +83,7 @@ fn elector(
     };
     check(replay_matches(&ticked, 0) || replay_matches_second_tick(), Invariant::Replay, || {
         format!(
-            "elector, by {input:?}, which led to {out:?}\n  stages {:?}\n  then {:?}",
+            "elector, by {input:?}\n  first {outputs:?}\n  again {out:?}\n  stages {:?}\n  then {:?}",
             stages(&ticked),
             stages(&replayed)
         )
