@@ -314,7 +314,7 @@ impl Lead {
         } else if mandate.context.demands.adopt_after != context.demands.adopt_after
             && !(KEEP_VERSION + 1..mandate.reporting.newest_generation).contains(&spec.generation)
         {
-            // Who may become the home must not wait for an update, which may never come.
+            // A change of `adoptAfter` must not wait for an update, which may never come.
             let (mut amended, rules) = (mandate.context.clone(), mandate.rules.clone());
             amended.demands.adopt_after = context.demands.adopt_after;
             self.record(LeadRecord::Amended { replica: replica.clone(), context: amended, rules }, out);
