@@ -4,9 +4,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use codeco_membership::RingConfig;
-use codeco_protocol::units::Micros;
-use codeco_simulations::membership::{self, Effort, MeasurementPlan, MembershipStats};
-use codeco_simulations::peak_megabytes;
+use codeco_simulations::membership::{self, Effort};
 
 #[derive(Debug, Parser)]
 #[command(about = "Membership of whole clusters in virtual time, seed by seed")]
@@ -23,17 +21,6 @@ struct Options {
     /// Length in minutes of each period in which no member may be declared dead.
     #[arg(long, default_value_t = 10)]
     minutes: u64,
-    /// Instead of the scenarios, measure the real cost of simulating an idle cluster for this many virtual
-    /// seconds.
-    #[arg(long, value_name = "SECONDS")]
-    bench: Option<u64>,
-    /// Instead of the scenarios, print measurements for each cluster size, with one minute of each kind of
-    /// stress. Use `--pauses` to limit the most expensive part in large clusters.
-    #[arg(long)]
-    figures: bool,
-    /// With `--figures`: seconds during which every twentieth process is paused.
-    #[arg(long, default_value_t = 60)]
-    pauses: u64,
     /// Run only scenarios whose name begins with this prefix.
     #[arg(long)]
     only: Option<String>,
@@ -52,14 +39,6 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    if let Some(seconds) = options.bench {
-        bench(&options, config, Micros::from_secs(seconds));
-        return ExitCode::SUCCESS;
-    }
-    if options.figures {
-        print_figures(&options, config);
-        return ExitCode::SUCCESS;
-    }
     let effort = Effort { kills: options.kills, minutes: options.minutes };
     // The quantiles are detection times in seconds. `FALSE` counts live members that were declared dead, and
     // `B/S` is the traffic in bytes per second.
@@ -82,60 +61,4 @@ fn main() -> ExitCode {
         });
     }
     ExitCode::SUCCESS
-}
-
-/// Runs `--figures`: prints the measurements for each cluster size.
-fn print_figures(options: &Options, config: RingConfig) {
-    let (kills, pauses) = (options.kills, options.pauses);
-    for &nodes in &options.nodes {
-        // `rest`, `loss` and `pauses` are the lengths of the phases, in seconds.
-        let plan = MeasurementPlan {
-            kills,
-            rest: 60,
-            loss: 60,
-            pauses,
-            paused_per_second: nodes.div_ceil(20),
-            updates: 5,
-        };
-        let figures = membership::measure(nodes, config, options.seed, plan);
-        let print_times = |name: &str, times: &[f64]| {
-            let cell = |share| {
-                let quantile = MembershipStats::quantile(times, share);
-                quantile.map_or_else(|| "-".to_owned(), |seconds| format!("{seconds:.2}"))
-            };
-            println!("{nodes:>6} {name:<32} {:>7} {:>7} {:>7}", cell(0.5), cell(0.99), cell(1.0));
-        };
-        print_times("kill, the last knows", &figures.kills);
-        print_times("kill, each knows", &figures.kills_each);
-        print_times("restart, the last knows", &figures.restarts);
-        print_times("change, the last has it", &figures.updates);
-        print_times("change, each has it", &figures.updates_each);
-        let missed = figures.missed + figures.updates_missed;
-        println!("{nodes:>6} {:<32} {:>7}", "not known to all in a minute", missed);
-        println!("{nodes:>6} {:<32} {:>7.0}", "bytes in a second, at rest", figures.bytes);
-        println!("{nodes:>6} {:<32} {:>7}", "false deaths", figures.false_deaths);
-        println!("{nodes:>6} {:<32} {:>7}", "false deaths, 10 % loss", figures.false_deaths_loss);
-        println!("{nodes:>6} {:<32} {:>7}", "false deaths, pauses", figures.false_deaths_pauses);
-    }
-}
-
-/// Prints the cost of simulating idle clusters; `US/NODE-S` is real microseconds per node and virtual second.
-///
-/// Peak memory is per process, so the largest cluster must come last.
-fn bench(options: &Options, config: RingConfig, time: Micros) {
-    println!(
-        "{:>6} {:>10} {:>10} {:>8} {:>14} {:>10}",
-        "NODES", "VIRTUAL S", "REAL S", "RATIO", "US/NODE-S", "PEAK MB"
-    );
-    for &nodes in &options.nodes {
-        let cost = membership::measure_idle_cost(nodes, config, options.seed, time);
-        let (virtual_seconds, real_seconds) =
-            (cost.simulated.to_duration().as_secs_f64(), cost.took.as_secs_f64());
-        println!(
-            "{nodes:>6} {virtual_seconds:>10.1} {real_seconds:>10.2} {:>8.2} {:>14.2} {:>10}",
-            virtual_seconds / real_seconds,
-            cost.micros,
-            peak_megabytes().map_or_else(|| "-".to_owned(), |megabytes| megabytes.to_string()),
-        );
-    }
 }

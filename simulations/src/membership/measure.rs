@@ -1,8 +1,6 @@
 //! Measures a cluster of any size: detection and dissemination times, traffic and false deaths (live members
 //! that are declared dead).
 
-use std::time::{Duration, Instant};
-
 use codeco_membership::{Liveness, RingConfig};
 use codeco_protocol::units::Micros;
 
@@ -172,36 +170,4 @@ fn run_until_detected(
         }
     }
     times
-}
-
-/// The real cost of simulating an idle cluster.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub struct IdleCost {
-    /// Virtual time.
-    pub simulated: Micros,
-    /// Real time.
-    pub took: Duration,
-    /// Microseconds of CPU time per member and virtual second. Real time is used if CPU time is unavailable.
-    pub micros: f64,
-}
-
-/// Runs an idle, converged cluster and measures the cost.
-#[must_use]
-pub fn measure_idle_cost(nodes: usize, config: RingConfig, seed: u64, time: Micros) -> IdleCost {
-    let mut world = converged_world(nodes, config, seed);
-    let (began, cpu_before) = (Instant::now(), thread_cpu_time());
-    world.run_for(time);
-    let took = began.elapsed();
-    // Prefer CPU time, because other processes may be using the machine.
-    let cpu_time = thread_cpu_time().zip(cpu_before).map_or(took, |(after, before)| after - before);
-    #[allow(clippy::cast_precision_loss)]
-    let micros = cpu_time.as_secs_f64() * 1e6 / seconds(time) / nodes as f64;
-    IdleCost { simulated: time, took, micros }
-}
-
-/// Returns the CPU time of this thread.
-fn thread_cpu_time() -> Option<Duration> {
-    // The first field is the time on the CPU, in nanoseconds.
-    let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
-    text.split(' ').next()?.parse().ok().map(Duration::from_nanos)
 }

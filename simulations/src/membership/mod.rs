@@ -12,6 +12,6 @@ mod scenarios;
 mod spread;
 mod world;
 
-pub use measure::{IdleCost, MeasurementPlan, MembershipStats, join_time, measure, measure_idle_cost};
+pub use measure::{MeasurementPlan, MembershipStats, join_time, measure};
 pub use scenarios::{CHURN, Effort, Row, run, run_each};
 pub use world::World;
