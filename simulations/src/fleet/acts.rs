@@ -300,9 +300,8 @@ impl World {
     /// Crashes a hub and erases its applications.
     fn empty_hub(&mut self, hub: usize) -> Result<(), Violation> {
         self.crash_for(hub, 500_000)?;
-        let machine = &mut self.machines[hub];
-        machine.disk.home.clear();
-        machine.offered.clear();
+        self.machines[hub].disk.home.clear();
+        self.shared.oracles.durable.note_lost_home(hub);
         self.shared.oracles.ownership.note_lost_disk(hub);
         self.shared.oracles.requests.note_lost_disk(hub);
         self.note(hub, format_args!("has lost all it had"));
@@ -329,9 +328,7 @@ impl World {
         let machine = &mut self.machines[host];
         machine.disk.ledger.clear();
         machine.disk.election.clear();
-        if let Some(node) = &mut machine.node {
-            node.reported_commits.clear();
-        }
+        self.shared.oracles.durable.note_lost_ledger(host);
     }
 
     fn can_spare(&self, host: usize) -> bool {

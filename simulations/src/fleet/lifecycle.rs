@@ -164,7 +164,7 @@ impl World {
         }
         node.ledger.first_nonce = first_nonce;
         let (ledger, out) = Ledger::recover(node.ledger.clone(), &machine.disk.ledger.records, fresh);
-        journals::check_commits(&ledger, &node.reported_commits)?;
+        self.shared.oracles.durable.check_commits(host, &ledger)?;
         process.ledger = Some(ledger);
         let lead = process.lead;
         let (capacity, foreign) = (node.capacity.clone(), node.foreign.clone());
@@ -217,9 +217,7 @@ impl World {
         // The first revision grows with the time, so a later start numbers its revisions higher.
         let config = home_config(&machine.identity, seed, (now / 1_000) << 16);
         let home = Home::recover(config, &machine.disk.home.records);
-        // A home forgets the assignments of an application that it has removed, or given up to another home.
-        machine.offered.retain(|(replica, _), _| home.app(replica.app).is_some_and(|app| !app.retired));
-        journals::check_offers(&home, &machine.offered)?;
+        self.shared.oracles.durable.check_offers(host, &home)?;
         process.home = Some(home);
         self.feed_home(host, HomeInput::Tick)?;
         // A hub's keepers may hold applications that its journal lacks.

@@ -1,14 +1,13 @@
 //! Simulated machines: the state that outlives a process, and the process itself. Times are in microseconds.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use codeco_placement::election::elector::{ElectionRecord, ElectorConfig};
 use codeco_placement::home::HomeRecord;
 use codeco_placement::ledger::{LedgerConfig, LedgerRecord};
 use codeco_protocol::gossip::Drains;
-use codeco_protocol::ids::{Identity, MemberId, ReplicaId};
+use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::resources::Resources;
-use codeco_protocol::token::{MandateId, Term, Token};
 use codeco_protocol::units::MilliWatts;
 
 use super::process::Process;
@@ -101,8 +100,6 @@ pub(crate) struct NodePart {
     /// True if the node reports more capacity than it has.
     pub(crate) inflates_capacity: bool,
     pub(crate) runtime: Runtime,
-    /// Copies for which the node sent `Committed` and has not journalled `Closed` since.
-    pub(crate) reported_commits: BTreeSet<(ReplicaId, Token)>,
 }
 
 impl NodePart {
@@ -140,9 +137,6 @@ pub(crate) struct Machine {
     pub(crate) echo: (u64, u64),
     /// The machine stays down until this time.
     pub(crate) down_until: u64,
-    /// Mandates that the machine's home has offered and not journalled as handed back. The value is the
-    /// highest term of a lead that received the offer.
-    pub(crate) offered: BTreeMap<(ReplicaId, MandateId), Term>,
 }
 
 impl Machine {

@@ -357,7 +357,6 @@ fn new_machine(
         slow_until: 0,
         echo: (0, 0),
         down_until: 0,
-        offered: BTreeMap::new(),
     }
 }
 
@@ -416,6 +415,5 @@ fn node_part(
         inflates_capacity: false,
         cluster_labels: Vec::new(),
         runtime: Runtime::default(),
-        reported_commits: BTreeSet::new(),
     }
 }

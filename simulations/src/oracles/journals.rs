@@ -9,11 +9,12 @@ use codeco_placement::home::{Home, HomeConfig, HomeRecord};
 use codeco_placement::lead::Lead;
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerRecord};
 use codeco_protocol::ids::{Incarnation, ReplicaId};
-use codeco_protocol::messages::HeldPhase;
+use codeco_protocol::messages::{ControlMessage, HeldPhase};
 use codeco_protocol::token::{MandateId, Term, Token};
 use codeco_protocol::units::BootTime;
 
 use crate::engine::invariant::{Invariant, Violation, check};
+use crate::oracles::Observation;
 
 /// Number of characters shown on each side of the first difference between two states.
 const CONTEXT: usize = 160;
@@ -83,33 +84,81 @@ pub(crate) fn check_home(
     Ok(snapshot)
 }
 
-/// Checks that a recovered ledger has every commit that it has reported.
-pub(crate) fn check_commits(
-    ledger: &Ledger,
-    reported: &BTreeSet<(ReplicaId, Token)>,
-) -> Result<(), Violation> {
-    reported.iter().try_for_each(|(replica, token)| {
-        let mut entries =
-            ledger.entries().filter(|(id, _)| *id == replica).filter_map(|(_, it)| it.slot.held);
-        let has_survived = entries.any(|(held, phase)| held == *token && phase != HeldPhase::Reserved);
-        check(has_survived, Invariant::Durable, || {
-            format!("a node sent Committed for {replica} {token}; after a restart: {ledger:?}")
-        })
-    })
+/// What each member has told others, and must still know after a restart.
+#[derive(Debug, Default)]
+pub(crate) struct Durable {
+    /// The copies for which a node has sent `Committed`, and not journalled `Closed` since.
+    commits: BTreeMap<usize, BTreeSet<(ReplicaId, Token)>>,
+    /// The assignments that a home has offered and not got back, each with the highest term that got the offer.
+    offers: BTreeMap<usize, BTreeMap<(ReplicaId, MandateId), Term>>,
 }
 
-/// Checks that a recovered home has every assignment that it has offered, with the highest term that got the offer.
-pub(crate) fn check_offers(
-    home: &Home,
-    offered: &BTreeMap<(ReplicaId, MandateId), Term>,
-) -> Result<(), Violation> {
-    offered.iter().try_for_each(|((replica, mandate), term)| {
-        let entry =
-            home.app(replica.app).and_then(|app| app.replicas.get(&(replica.service.clone(), replica.index)));
-        let mut held = entry.into_iter().flat_map(|it| it.mandate.iter().chain(&it.lost));
-        let has_survived = held.any(|it| it.id == *mandate && it.offers.offered_to >= Some(*term));
-        check(has_survived, Invariant::Durable, || {
-            format!("a home offered {replica} mandate {} to {term}; after a restart: {home:?}", mandate.0)
+impl Durable {
+    pub(super) fn observe(&mut self, seen: Observation<'_>) {
+        match seen {
+            Observation::LedgerMessage { host, message: ControlMessage::Committed { replica, token } } => {
+                self.commits.entry(host).or_default().insert((replica.clone(), *token));
+            }
+            Observation::LedgerRecord { host, record: LedgerRecord::Closed { replica, token } } => {
+                self.commits.entry(host).or_default().remove(&(replica.clone(), *token));
+            }
+            Observation::HomeMessage { home, message } => {
+                if let ControlMessage::Offer { replica, mandate, term, .. } = message.plain() {
+                    let offers = self.offers.entry(home).or_default();
+                    let highest = offers.entry((replica.clone(), *mandate)).or_insert(*term);
+                    *highest = (*highest).max(*term);
+                }
+            }
+            Observation::HomeRecord { home, record } => {
+                let offers = self.offers.entry(home).or_default();
+                match record {
+                    HomeRecord::HandedBack { replica, mandate }
+                    | HomeRecord::WrittenOff { replica, mandate, .. } => {
+                        offers.remove(&(replica.clone(), *mandate));
+                    }
+                    HomeRecord::Retired { common, .. } => offers.retain(|offer, _| !common.contains(offer)),
+                    _ => {}
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(crate) fn has_reported(&self, host: usize, replica: &ReplicaId, token: Token) -> bool {
+        self.commits.get(&host).is_some_and(|commits| commits.contains(&(replica.clone(), token)))
+    }
+
+    pub(crate) fn note_lost_ledger(&mut self, host: usize) {
+        self.commits.remove(&host);
+    }
+
+    pub(crate) fn note_lost_home(&mut self, home: usize) {
+        self.offers.remove(&home);
+    }
+
+    pub(crate) fn check_commits(&self, host: usize, recovered: &Ledger) -> Result<(), Violation> {
+        self.commits.get(&host).into_iter().flatten().try_for_each(|(replica, token)| {
+            let mut entries =
+                recovered.entries().filter(|(id, _)| *id == replica).filter_map(|(_, it)| it.slot.held);
+            let has_survived = entries.any(|(held, phase)| held == *token && phase != HeldPhase::Reserved);
+            check(has_survived, Invariant::Durable, || {
+                format!("a node sent Committed for {replica} {token}; after a restart: {recovered:?}")
+            })
         })
-    })
+    }
+
+    pub(crate) fn check_offers(&self, home: usize, recovered: &Home) -> Result<(), Violation> {
+        self.offers.get(&home).into_iter().flatten().try_for_each(|((replica, mandate), term)| {
+            let app = recovered.app(replica.app);
+            let entry = app.and_then(|app| app.replicas.get(&(replica.service.clone(), replica.index)));
+            let mut held = entry.into_iter().flat_map(|it| it.mandate.iter().chain(&it.lost));
+            let has_survived = held.any(|it| it.id == *mandate && it.offers.offered_to >= Some(*term));
+            check(has_survived, Invariant::Durable, || {
+                format!(
+                    "a home offered {replica} mandate {} to {term}; after a restart: {recovered:?}",
+                    mandate.0
+                )
+            })
+        })
+    }
 }

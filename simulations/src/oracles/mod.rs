@@ -43,6 +43,10 @@ pub(crate) enum Observation<'a> {
         home: usize,
         record: &'a HomeRecord,
     },
+    HomeMessage {
+        home: usize,
+        message: &'a ControlMessage,
+    },
     HomeNote(&'a HomeNote),
     /// An elector has handled an input. Its outputs follow, perhaps much later.
     LeadStep {
@@ -63,6 +67,10 @@ pub(crate) enum Observation<'a> {
     LedgerRecord {
         host: usize,
         record: &'a LedgerRecord,
+    },
+    LedgerMessage {
+        host: usize,
+        message: &'a ControlMessage,
     },
     Started {
         host: usize,
@@ -90,6 +98,7 @@ pub(crate) struct Oracles {
     pub(crate) ownership: ownership::Ownership,
     pub(crate) single: single::Single,
     pub(crate) leaders: leaders::Leaders,
+    pub(crate) durable: journals::Durable,
     stops: stops::Stops,
     pub(crate) budget: budget::Budget,
     pub(crate) runs: runs::Runs,
@@ -109,6 +118,7 @@ impl Oracles {
     pub(crate) fn observe(&mut self, scene: &impl Scene, seen: Observation<'_>) -> Result<(), Violation> {
         self.ownership.observe(scene, &mut self.history, seen);
         self.history.observe(scene, seen);
+        self.durable.observe(seen);
         let evidence = Evidence { scene, history: &self.history, ownership: &self.ownership };
         self.single.observe(&evidence, seen)?;
         self.leaders.observe(&evidence, seen)?;

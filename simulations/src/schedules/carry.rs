@@ -7,15 +7,16 @@
 use codeco_placement::election::elector::{ElectionRecord, ElectorInput, ElectorNote, ElectorOutput, Entry};
 use codeco_placement::home::{HomeInput, HomeNote, HomeOutput, HomeRecord};
 use codeco_placement::lead::{Lead, LeadNote, LeadOutput, LeadRecord};
-use codeco_placement::ledger::{LedgerInput, LedgerOutput, LedgerRecord};
+use codeco_placement::ledger::{Ledger, LedgerInput, LedgerOutput, LedgerRecord};
 use codeco_protocol::messages::ControlMessage;
 
 use crate::engine::invariant::Violation;
 use crate::operations::{Environment, ProcessEvent, leaders, processes};
 use crate::oracles::{Observation, check_links, check_one_lead, check_promises, check_reservations};
 use crate::places::Scene;
-use crate::schedules::environment::FIRST_HOME;
+use crate::schedules::environment::{FIRST_HOME, SECOND_HOME};
 use crate::schedules::event::Event;
+use crate::schedules::hosts::Core;
 use crate::schedules::schedule::Draw;
 use crate::schedules::world::World;
 
@@ -60,19 +61,10 @@ impl World {
             return self.crash_agent(node);
         }
         self.execute_ledger_outputs(node, out)?;
-        self.schedule_ledger_tick(node);
-        Ok(())
-    }
-
-    fn schedule_ledger_tick(&mut self, node: usize) {
-        let host = &self.nodes[node];
-        let Some(ledger) = &host.ledger else { return };
-        let when = self.clocks[node].true_time_of(ledger.next_tick()).max(self.now + 1_000);
-        if host.tick_at.is_none_or(|scheduled| when < scheduled) {
-            let life = host.life;
-            self.nodes[node].tick_at = Some(when);
-            self.queue.push(when, Box::new(Event::LedgerTick { node, life }));
+        if let Some(next) = self.nodes[node].ledger.as_ref().map(Ledger::next_tick) {
+            self.schedule_tick(Core::Ledger(node), node, next);
         }
+        Ok(())
     }
 
     pub(crate) fn execute_ledger_outputs(
@@ -83,17 +75,12 @@ impl World {
         for output in out {
             match output {
                 LedgerOutput::Journal(record) => {
-                    self.observe(Observation::LedgerRecord { host: node, record: &record })?;
                     self.note_ledger_record(node, &record);
+                    self.observe(Observation::LedgerRecord { host: node, record: &record })?;
                     self.nodes[node].disk.push(record);
                 }
                 LedgerOutput::Send { to, message } => {
-                    if let ControlMessage::Committed { replica, token } = &message {
-                        self.nodes[node].reported_commits.insert((replica.clone(), *token));
-                    }
-                    if let Some(learning) = &mut self.shared.learning {
-                        learning.oracle.note_message(self.now, node, &message);
-                    }
+                    self.observe(Observation::LedgerMessage { host: node, message: &message })?;
                     self.send(node, to, &message);
                 }
                 LedgerOutput::Start(workload) => {
@@ -146,7 +133,7 @@ impl World {
 
     fn note_ledger_record(&mut self, node: usize, record: &LedgerRecord) {
         if let LedgerRecord::Closed { replica, token } = record {
-            let was_committed = self.nodes[node].reported_commits.remove(&(replica.clone(), *token));
+            let was_committed = self.shared.oracles.durable.has_reported(node, replica, *token);
             self.counts.reservations_closed += u64::from(!was_committed);
         }
         let id = self.nodes[node].config.id;
@@ -201,13 +188,8 @@ impl World {
         }
         self.execute_elector_outputs(node, out)?;
         check_one_lead(self, node)?;
-        let host = &self.electors[node];
-        let Some(elector) = &host.elector else { return Ok(()) };
-        let when = self.clocks[node].true_time_of(elector.next_tick(now)).max(self.now + 1_000);
-        if host.tick_at.is_none_or(|scheduled| when < scheduled) {
-            let life = host.life;
-            self.electors[node].tick_at = Some(when);
-            self.queue.push(when, Box::new(Event::ElectorTick { node, life }));
+        if let Some(next) = self.elector(node).map(|elector| elector.next_tick(now)) {
+            self.schedule_tick(Core::Elector(node), node, next);
         }
         Ok(())
     }
@@ -349,56 +331,49 @@ impl World {
         if let Some(point) = self.crash_point(out.len()) {
             self.counts.crashes_amid_outputs += 1;
             out.truncate(point);
-            self.execute_home_outputs(out)?;
+            self.execute_home_outputs(FIRST_HOME, out)?;
             return self.crash_home();
         }
-        self.execute_home_outputs(out)?;
+        self.execute_home_outputs(FIRST_HOME, out)?;
         let now = self.clock(self.home_machine());
-        let Some(home) = &self.home.home else { return Ok(()) };
-        let when = self.clocks[self.home_machine()].true_time_of(home.next_tick(now)).max(self.now + 1_000);
-        if self.home.tick_at.is_none_or(|scheduled| when < scheduled) {
-            self.home.tick_at = Some(when);
-            self.queue.push(when, Box::new(Event::HomeTick { life: self.home.life }));
+        if let Some(next) = self.home.home.as_ref().map(|home| home.next_tick(now)) {
+            self.schedule_tick(Core::Home, self.home_machine(), next);
         }
         Ok(())
     }
 
-    fn execute_home_outputs(&mut self, out: Vec<HomeOutput>) -> Result<(), Violation> {
-        let machine = self.home_machine();
+    pub(crate) fn execute_home_outputs(
+        &mut self,
+        home: usize,
+        out: Vec<HomeOutput>,
+    ) -> Result<(), Violation> {
+        let (name, id) = match &self.peer {
+            Some(peer) if home == SECOND_HOME => ("peer", peer.id),
+            _ => ("home", self.home.config.id),
+        };
         for output in out {
             match output {
                 HomeOutput::Journal(record) => {
-                    self.note_home_record(FIRST_HOME, &record)?;
-                    match &record {
-                        HomeRecord::HandedBack { replica, mandate }
-                        | HomeRecord::WrittenOff { replica, mandate, .. } => {
-                            self.home.offered.remove(&(replica.clone(), *mandate));
-                        }
-                        HomeRecord::Retired { common, .. } => {
-                            self.home.offered.retain(|offer, _| !common.contains(offer));
-                        }
-                        HomeRecord::Recalling { .. } => self.counts.recalls += 1,
-                        HomeRecord::Removed { .. } => self.counts.removed += 1,
-                        _ => {}
-                    }
                     if !matches!(record, HomeRecord::Applied { .. }) {
-                        self.log.line(self.now, format_args!("home journals {record:?}"));
+                        self.log.line(self.now, format_args!("{name} journals {record:?}"));
                     }
-                    self.home.disk.push(record);
+                    self.note_home_record(home, &record)?;
+                    // The second home never restarts, so it needs no disk.
+                    if home == FIRST_HOME {
+                        self.counts.recalls += u64::from(matches!(record, HomeRecord::Recalling { .. }));
+                        self.counts.removed += u64::from(matches!(record, HomeRecord::Removed { .. }));
+                        self.home.disk.push(record);
+                    }
                 }
                 HomeOutput::Send { to, message } => {
-                    if let ControlMessage::Offer { replica, mandate, term, .. } = message.plain() {
-                        let highest_term =
-                            self.home.offered.entry((replica.clone(), *mandate)).or_insert(*term);
-                        *highest_term = (*highest_term).max(*term);
-                    }
-                    self.send(machine, to, &message);
+                    self.observe(Observation::HomeMessage { home, message: &message })?;
+                    self.send_as(id, self.home_machine(), to, &message);
                 }
                 HomeOutput::Decided(_) => {}
                 HomeOutput::Note(note) => {
                     self.note_home_event(&note)?;
                     if !matches!(note, HomeNote::Unplaceable(..) | HomeNote::CannotMigrate(..)) {
-                        self.log.line(self.now, format_args!("home notes {note:?}"));
+                        self.log.line(self.now, format_args!("{name} notes {note:?}"));
                     }
                 }
             }

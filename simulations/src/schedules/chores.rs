@@ -16,6 +16,7 @@ use crate::oracles::Restore;
 use crate::places::Scene;
 use crate::schedules::environment::FIRST_HOME;
 use crate::schedules::event::Event;
+use crate::schedules::hosts::Core;
 use crate::schedules::world::World;
 
 /// The longer of the two leases between which [`Chore::ChangedLease`] switches.
@@ -194,8 +195,8 @@ impl World {
         if self.rng.u8(..4) != 0 {
             // An update has a shorter downtime than a crash may have.
             let downtime = self.rng.u64(10_000..500_000);
-            self.after(downtime, Event::AgentStart { node, life: self.nodes[node].life });
-            self.after(downtime, Event::ElectorStart { node, life: self.electors[node].life });
+            self.start_after(downtime, Core::Ledger(node));
+            self.start_after(downtime, Core::Elector(node));
         }
         Ok(())
     }
@@ -221,7 +222,7 @@ impl World {
         // One clone in four lacks the ledger's journal.
         if self.rng.u8(..4) == 0 {
             self.nodes[node].disk.clear();
-            self.nodes[node].reported_commits.clear();
+            self.shared.oracles.durable.note_lost_ledger(node);
         }
         Ok(())
     }
@@ -264,7 +265,7 @@ impl World {
         self.shared.oracles.single.note_restore(Restore::Cluster(0));
         for (node, (ledger, elector)) in nodes.into_iter().zip(snapshot) {
             (self.nodes[node].disk, self.electors[node].disk) = (ledger, elector);
-            self.nodes[node].reported_commits.clear();
+            self.shared.oracles.durable.note_lost_ledger(node);
         }
         Ok(())
     }

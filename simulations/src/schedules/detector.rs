@@ -64,7 +64,7 @@ impl World {
                 && !self.network.is_cut(peer, node);
             let errs = is_stormy && detector.rng.f64() < detector.error_rate;
             let verdict =
-                if peer == node || is_alive != errs { Seen::Alive(host.life) } else { Seen::Silent };
+                if peer == node || is_alive != errs { Seen::Alive(host.life.number) } else { Seen::Silent };
             if detector.rng.u8(..3) == 0 {
                 seen.insert(host.config.id, verdict);
             }
@@ -72,7 +72,10 @@ impl World {
         let presence = Presence::new(REST_INTERVAL, seen.clone());
         let (host, elector) = (&self.nodes[node], &self.electors[node]);
         self.counts.leads_at_rest += u64::from(elector.elector.as_ref().is_some_and(Elector::is_resting));
-        let lives = [host.ledger.as_ref().map(|_| host.life), elector.elector.as_ref().map(|_| elector.life)];
+        let lives = [
+            host.ledger.as_ref().map(|_| host.life.number),
+            elector.elector.as_ref().map(|_| elector.life.number),
+        ];
         let told = (presence.clone(), lives);
         let is_news = detector.told.insert(node, told.clone()) != Some(told);
         self.after(PERIOD, Event::Detect { node });

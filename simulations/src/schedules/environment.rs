@@ -83,7 +83,7 @@ impl Scene for World {
     fn outlook(&self, home: usize, _: &App) -> Outlook {
         Outlook {
             cluster: None,
-            has_restarted: home == FIRST_HOME && self.home.life > 0,
+            has_restarted: home == FIRST_HOME && self.home.life.number > 0,
             has_unheard_rival: false,
         }
     }
@@ -215,8 +215,7 @@ impl Environment for World {
             }
             (SECOND_HOME, _, Some(peer)) => {
                 let answer = command(&mut peer.home, now, &mut out);
-                let id = peer.id;
-                self.execute_peer_outputs(id, out)?;
+                self.execute_home_outputs(SECOND_HOME, out)?;
                 Ok(Some(answer))
             }
             _ => Ok(None),

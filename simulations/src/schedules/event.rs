@@ -7,6 +7,7 @@ use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::Term;
 
 use crate::operations::ProcessEvent;
+use crate::schedules::hosts::Core;
 
 /// An event at one point in simulated time. `life` and `boot` name the process or the machine boot that it is
 /// for, so that it is ignored if that has ended.
@@ -17,26 +18,12 @@ pub(crate) enum Event {
         to: MemberId,
         message: ControlMessage,
     },
-    LedgerTick {
-        node: usize,
+    Tick {
+        core: Core,
         life: u64,
     },
-    ElectorTick {
-        node: usize,
-        life: u64,
-    },
-    HomeTick {
-        life: u64,
-    },
-    AgentStart {
-        node: usize,
-        life: u64,
-    },
-    ElectorStart {
-        node: usize,
-        life: u64,
-    },
-    HomeStart {
+    Start {
+        core: Core,
         life: u64,
     },
     Process {

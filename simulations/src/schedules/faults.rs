@@ -80,7 +80,7 @@ impl World {
         self.log.line(self.now, format_args!("{:?} loses its disk", self.nodes[node].config.id));
         self.crash_agent(node)?;
         self.nodes[node].disk.clear();
-        self.nodes[node].reported_commits.clear();
+        self.shared.oracles.durable.note_lost_ledger(node);
         self.crash_elector(node)?;
         self.electors[node].disk.clear();
         Ok(())

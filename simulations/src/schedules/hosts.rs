@@ -1,17 +1,32 @@
 //! The hosts of nodes, electors (election cores) and the home. A host is a simulated process with its disk:
-//! the core is `None` while it is down, and the disk outlives it. `tick_at` is the time of the core's next
-//! tick.
+//! the core is `None` while it is down, and the disk outlives it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorConfig};
 use codeco_placement::home::{ClusterFacts, Home, HomeConfig, HomeRecord};
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerRecord};
-use codeco_protocol::ids::{ClusterName, MemberId, ReplicaId};
+use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_protocol::resources::Resources;
-use codeco_protocol::token::{MandateId, Term, Token};
+use codeco_protocol::token::Term;
 
 use crate::engine::runtime::Runtime;
+
+/// A core that crashes and restarts alone. A number is the index of its node.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Core {
+    Ledger(usize),
+    Elector(usize),
+    Home,
+}
+
+/// The time between a core's start and its crash.
+#[derive(Debug, Default)]
+pub(crate) struct Life {
+    /// Events of earlier lives are ignored.
+    pub(crate) number: u64,
+    pub(crate) next_tick: Option<u64>,
+}
 
 /// A node: its ledger, disk and runtime.
 #[derive(Debug)]
@@ -24,13 +39,9 @@ pub(crate) struct NodeHost {
     pub(crate) capacity: Resources,
     // Resources used by foreign pods.
     pub(crate) foreign: Resources,
-    /// Sequence number of the agent's life. Events of earlier lives are ignored.
-    pub(crate) life: u64,
+    pub(crate) life: Life,
     /// Sequence number of the machine's boot.
     pub(crate) boot: u64,
-    pub(crate) tick_at: Option<u64>,
-    /// Copies for which the node sent `Committed` and has not journalled `Closed` since.
-    pub(crate) reported_commits: BTreeSet<(ReplicaId, Token)>,
     /// The latest term that this agent knows.
     pub(crate) known_term: Term,
 }
@@ -41,8 +52,7 @@ pub(crate) struct ElectorHost {
     pub(crate) config: ElectorConfig,
     pub(crate) elector: Option<Elector>,
     pub(crate) disk: Vec<ElectionRecord>,
-    pub(crate) life: u64,
-    pub(crate) tick_at: Option<u64>,
+    pub(crate) life: Life,
 }
 
 /// Ground truth about a cluster, independent of its current lead.
@@ -59,13 +69,9 @@ pub(crate) struct HomeHost {
     pub(crate) config: HomeConfig,
     pub(crate) home: Option<Home>,
     pub(crate) disk: Vec<HomeRecord>,
-    pub(crate) life: u64,
-    pub(crate) tick_at: Option<u64>,
+    pub(crate) life: Life,
     /// Latest summary of each cluster: number, time of sending, content.
     pub(crate) view: BTreeMap<ClusterName, (u64, u64, ClusterFacts)>,
-    /// Mandates offered and not journalled as handed back. The value is the highest term of a lead that
-    /// received the offer.
-    pub(crate) offered: BTreeMap<(ReplicaId, MandateId), Term>,
 }
 
 /// Returns a member id with `number` in its top 32 bits, which is easy to read in the log.

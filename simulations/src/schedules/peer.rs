@@ -4,9 +4,7 @@
 //! A chore is the special operator action that a run tests. A site is a cluster, and times are in
 //! microseconds.
 
-use codeco_placement::home::{
-    Claim, ClusterFacts, Home, HomeConfig, HomeInput, HomeOutput, HomeRecord, PeerOverview,
-};
+use codeco_placement::home::{Claim, ClusterFacts, Home, HomeConfig, HomeInput, HomeRecord, PeerOverview};
 use codeco_protocol::ids::{AppUid, MemberId};
 
 use crate::engine::invariant::Violation;
@@ -14,7 +12,7 @@ use crate::operations::Environment;
 use crate::oracles::Restore;
 use crate::places::Scene;
 use crate::schedules::chores::Chore;
-use crate::schedules::environment::SECOND_HOME;
+use crate::schedules::environment::{FIRST_HOME, SECOND_HOME};
 use crate::schedules::hosts::member_id;
 use crate::schedules::world::World;
 
@@ -62,30 +60,6 @@ impl World {
         self.command_home(SECOND_HOME, |home, now, out| home.handle(now, input, out)).map(drop)
     }
 
-    pub(crate) fn execute_peer_outputs(
-        &mut self,
-        id: MemberId,
-        out: Vec<HomeOutput>,
-    ) -> Result<(), Violation> {
-        for output in out {
-            match output {
-                HomeOutput::Journal(record) => {
-                    if !matches!(record, HomeRecord::Applied { .. }) {
-                        self.log.line(self.now, format_args!("peer journals {record:?}"));
-                    }
-                    self.note_home_record(SECOND_HOME, &record)?;
-                }
-                HomeOutput::Send { to, message } => self.send_as(id, self.home_machine(), to, &message),
-                HomeOutput::Note(note) => {
-                    self.note_home_event(&note)?;
-                    self.log.line(self.now, format_args!("peer notes {note:?}"));
-                }
-                HomeOutput::Decided(_) => {}
-            }
-        }
-        Ok(())
-    }
-
     /// Feeds the clusters' facts to the second home, and each home's state to the other.
     pub(crate) fn gossip_with_peer(&mut self, clusters: &[ClusterFacts]) -> Result<(), Violation> {
         let (Some(peer), Some(home)) = (&self.peer, &self.home.home) else { return Ok(()) };
@@ -117,7 +91,7 @@ impl World {
         peer.accepted = Some(accepted_by(home));
         if kind == Chore::SecondHome {
             peer.isolated_until = self.now + ISOLATED_FOR;
-            let (id, mut out) = (peer.id, Vec::new());
+            let mut out = Vec::new();
             peer.home.handle(now, HomeInput::Peers(PeerOverview::default()), &mut out);
             for (uid, app) in home.apps() {
                 let mut spec = app.spec.clone();
@@ -125,14 +99,14 @@ impl World {
                 spec.context.uid = AppUid(uid.0 | 1 << 124);
                 self.counts.second_homes += u64::from(peer.home.apply(now, wall, spec, &mut out).is_ok());
             }
-            self.execute_peer_outputs(id, out)?;
+            self.execute_home_outputs(SECOND_HOME, out)?;
             return Ok(true);
         }
         self.counts.restored_homes += 1;
         self.crash_home()?;
         self.drop_messages_of(self.home.config.id);
         self.home.disk = self.chores.backup.take().unwrap_or_default();
-        self.home.offered.clear();
+        self.shared.oracles.durable.note_lost_home(FIRST_HOME);
         self.chores.disk_restored = true;
         // `HomeBackupAlone` removes the peer, which was the only keeper.
         self.chores.home_is_alone = self.peer.take_if(|_| kind == Chore::HomeBackupAlone).is_some();

@@ -7,15 +7,78 @@ use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_placement::home::{Home, HomeInput};
 use codeco_placement::ledger::{Ledger, LedgerInput, Maintenance};
 use codeco_protocol::ids::Incarnation;
+use codeco_protocol::units::BootTime;
 
 use crate::engine::invariant::{Invariant, Violation};
 use crate::oracles::journals;
 use crate::places::Scene;
+use crate::schedules::environment::FIRST_HOME;
 use crate::schedules::event::Event;
+use crate::schedules::hosts::{Core, Life};
 use crate::schedules::schedule::Draw;
 use crate::schedules::world::World;
 
 impl World {
+    fn life(&mut self, core: Core) -> &mut Life {
+        match core {
+            Core::Ledger(node) => &mut self.nodes[node].life,
+            Core::Elector(node) => &mut self.electors[node].life,
+            Core::Home => &mut self.home.life,
+        }
+    }
+
+    /// Cancels the ticks and starts that are queued for a core.
+    pub(crate) fn end_life(&mut self, core: Core) {
+        *self.life(core) = Life { number: self.life(core).number + 1, next_tick: None };
+    }
+
+    pub(crate) fn start_after(&mut self, delay: u64, core: Core) {
+        let life = self.life(core).number;
+        self.after(delay, Event::Start { core, life });
+    }
+
+    pub(crate) fn start(&mut self, core: Core, life: u64) -> Result<(), Violation> {
+        match core {
+            _ if self.life(core).number != life => Ok(()),
+            Core::Ledger(node) => self.start_agent(node),
+            Core::Elector(node) => self.start_elector(node),
+            Core::Home => self.start_home(),
+        }
+    }
+
+    /// Queues a tick for the time `next` on the clock of `machine`, unless an earlier one is queued.
+    pub(crate) fn schedule_tick(&mut self, core: Core, machine: usize, next: BootTime) {
+        let when = self.clocks[machine].true_time_of(next).max(self.now + 1_000);
+        let life = self.life(core);
+        if life.next_tick.is_none_or(|scheduled| when < scheduled) {
+            life.next_tick = Some(when);
+            let life = life.number;
+            self.queue.push(when, Box::new(Event::Tick { core, life }));
+        }
+    }
+
+    /// Ignores a tick of an earlier life, or one that was rescheduled.
+    pub(crate) fn tick(&mut self, core: Core, life: u64) -> Result<(), Violation> {
+        let (now, current) = (self.now, self.life(core));
+        if current.number != life || current.next_tick.take_if(|when| *when == now).is_none() {
+            return Ok(());
+        }
+        match core {
+            Core::Ledger(node) => self.feed_ledger(node, LedgerInput::Tick),
+            Core::Elector(node) => self.feed_elector(node, ElectorInput::Tick),
+            Core::Home => self.feed_home(HomeInput::Tick),
+        }
+    }
+
+    fn restart(&mut self, core: Core) {
+        self.counts.recoveries += 1;
+        self.end_life(core);
+        // Half of the downtimes are short.
+        let downtime = if self.rng.bool() { 10_000..800_000 } else { 800_000..9_000_000 };
+        let downtime = self.rng.u64(downtime);
+        self.start_after(downtime, core);
+    }
+
     /// Kills a node's agent and schedules its restart.
     pub(crate) fn crash_agent(&mut self, node: usize) -> Result<(), Violation> {
         if self.nodes[node].ledger.take().is_none() {
@@ -24,27 +87,18 @@ impl World {
         self.counts.agent_crashes += 1;
         self.log.line(self.now, format_args!("{:?} agent crashes", self.nodes[node].config.id));
         let host = &mut self.nodes[node];
-        host.life += 1;
-        host.tick_at = None;
         host.known_term = codeco_protocol::token::Term::default();
-        self.counts.recoveries += 1;
         let snapshot = journals::check_ledger(&host.config, &host.disk, None)?;
         // One crash in four also compacts the journal.
         if self.rng.u8(..) < 64 && !self.nodes[node].disk.is_empty() {
             self.counts.compactions += 1;
             self.nodes[node].disk = snapshot;
         }
-        let (downtime, life) = (self.downtime(), self.nodes[node].life);
-        self.after(downtime, Event::AgentStart { node, life });
+        self.restart(Core::Ledger(node));
         Ok(())
     }
 
-    /// Draws a downtime: half are under 0.8 s, the others up to 9 s.
-    pub(crate) fn downtime(&mut self) -> u64 {
-        if self.rng.bool() { self.rng.u64(10_000..800_000) } else { self.rng.u64(800_000..9_000_000) }
-    }
-
-    pub(crate) fn start_agent(&mut self, node: usize) -> Result<(), Violation> {
+    fn start_agent(&mut self, node: usize) -> Result<(), Violation> {
         if self.nodes[node].ledger.is_some() {
             return Ok(());
         }
@@ -54,7 +108,7 @@ impl World {
         let host = &mut self.nodes[node];
         host.config.first_nonce = first_nonce;
         let (ledger, out) = Ledger::recover(host.config.clone(), &host.disk, fresh);
-        journals::check_commits(&ledger, &host.reported_commits)?;
+        self.shared.oracles.durable.check_commits(node, &ledger)?;
         host.ledger = Some(ledger);
         let (capacity, foreign) = (host.capacity.clone(), host.foreign.clone());
         let listing = host.runtime.listing();
@@ -76,21 +130,17 @@ impl World {
         self.counts.lead_crashes += u64::from(elector.is_in_charge(now));
         self.log.line(self.now, format_args!("{:?} elector crashes", self.nodes[node].config.id));
         let host = &mut self.electors[node];
-        host.life += 1;
-        host.tick_at = None;
-        self.counts.recoveries += 1;
         let snapshot = journals::check_elector(&host.config, &host.disk, None)?;
         // One crash in four also compacts the journal.
         if self.rng.u8(..) < 64 && !self.electors[node].disk.is_empty() {
             self.counts.compactions += 1;
             self.electors[node].disk = snapshot;
         }
-        let (downtime, life) = (self.downtime(), self.electors[node].life);
-        self.after(downtime, Event::ElectorStart { node, life });
+        self.restart(Core::Elector(node));
         Ok(())
     }
 
-    pub(crate) fn start_elector(&mut self, node: usize) -> Result<(), Violation> {
+    fn start_elector(&mut self, node: usize) -> Result<(), Violation> {
         if self.electors[node].elector.is_some() {
             return Ok(());
         }
@@ -125,29 +175,25 @@ impl World {
         }
         self.counts.home_crashes += 1;
         self.log.line(self.now, format_args!("home crashes"));
-        self.home.life += 1;
-        self.home.tick_at = None;
         self.home.view.clear();
-        self.counts.recoveries += 1;
         let snapshot = journals::check_home(&self.home.config, &self.home.disk, None)?;
         // One crash in four also compacts the journal.
         if self.rng.u8(..) < 64 {
             self.counts.compactions += 1;
             self.home.disk = snapshot;
         }
-        let (downtime, life) = (self.downtime(), self.home.life);
-        self.after(downtime, Event::HomeStart { life });
+        self.restart(Core::Home);
         Ok(())
     }
 
-    pub(crate) fn start_home(&mut self) -> Result<(), Violation> {
+    fn start_home(&mut self) -> Result<(), Violation> {
         if self.home.home.is_some() {
             return Ok(());
         }
         // The first revision grows with the time, so a later start numbers its revisions higher.
         self.home.config.first_revision = self.now << 16;
         let home = Home::recover(self.home.config.clone(), &self.home.disk);
-        journals::check_offers(&home, &self.home.offered)?;
+        self.shared.oracles.durable.check_offers(FIRST_HOME, &home)?;
         self.home.home = Some(home);
         self.log.line(self.now, format_args!("home starts"));
         if !self.faults_active {

@@ -13,8 +13,7 @@ use codeco_protocol::units::Micros;
 use crate::engine::invariant::Violation;
 use crate::oracles::Restore;
 use crate::places::Scene;
-use crate::schedules::event::Event;
-use crate::schedules::hosts::member_id;
+use crate::schedules::hosts::{Core, member_id};
 use crate::schedules::world::World;
 
 /// The failover times that nodes draw. Under the shortest no node rests.
@@ -89,10 +88,10 @@ impl World {
         let survivor = self.hosts_of(cluster).find(|node| *node != voter).unwrap_or(voter);
         self.reboot(voter)?;
         self.drop_messages_of(self.nodes[voter].config.id);
-        self.nodes[voter].life += 1;
-        self.electors[voter].life += 1;
-        self.after(VOTER_ABSENT_FOR, Event::AgentStart { node: voter, life: self.nodes[voter].life });
-        self.after(VOTER_ABSENT_FOR, Event::ElectorStart { node: voter, life: self.electors[voter].life });
+        for core in [Core::Ledger(voter), Core::Elector(voter)] {
+            self.end_life(core);
+            self.start_after(VOTER_ABSENT_FOR, core);
+        }
         self.shared.oracles.history.note_gone(self.now, voter);
         self.shared.oracles.leaders.forget(cluster);
         // The survivor's journal is as old as its last vote.
@@ -128,7 +127,7 @@ impl World {
         self.machines.insert(new, node);
         self.nodes[node].config.id = new;
         self.nodes[node].disk.clear();
-        self.nodes[node].reported_commits.clear();
+        self.shared.oracles.durable.note_lost_ledger(node);
         self.electors[node].config.lead.id = new;
         self.electors[node].disk.clear();
         Ok(true)

@@ -36,7 +36,7 @@ use crate::schedules::chores::ChoreState;
 use crate::schedules::counts::Counts;
 use crate::schedules::detector::Detector;
 use crate::schedules::event::Event;
-use crate::schedules::hosts::{ClusterHost, ElectorHost, HomeHost, NodeHost, member_id};
+use crate::schedules::hosts::{ClusterHost, Core, ElectorHost, HomeHost, Life, NodeHost, member_id};
 use crate::schedules::manifests::{History, Setting};
 use crate::schedules::network::Network;
 use crate::schedules::peer::PeerHome;
@@ -116,10 +116,8 @@ impl World {
             config: HomeConfig { remembers_clusters: true, ..HomeConfig::new(id, rng.u64(..)) },
             home: None,
             disk: Vec::new(),
-            life: 0,
-            tick_at: None,
+            life: Life::default(),
             view: BTreeMap::new(),
-            offered: BTreeMap::new(),
         };
         Self {
             draw,
@@ -153,15 +151,15 @@ impl World {
     pub(crate) fn begin(&mut self, faults_end: u64) {
         for node in 0..self.nodes.len() {
             let delay = self.rng.u64(0..500_000);
-            self.after(delay, Event::AgentStart { node, life: 0 });
-            self.after(delay / 2, Event::ElectorStart { node, life: 0 });
+            self.start_after(delay, Core::Ledger(node));
+            self.start_after(delay / 2, Core::Elector(node));
             self.after(100_000, Event::Announce { node });
             self.after(100_000, Event::Summarize { node });
             if self.detector.is_some() {
                 self.after(delay, Event::Detect { node });
             }
         }
-        self.after(0, Event::HomeStart { life: 0 });
+        self.start_after(0, Core::Home);
         self.after(200_000, Event::RefreshClusters);
         self.after(800_000, Event::User);
         self.after(2_000_000, Event::Fault);
@@ -215,33 +213,8 @@ impl World {
         })?;
         match event {
             Event::Deliver { from, to, message } => self.deliver(from, to, message),
-            Event::LedgerTick { node, life } => {
-                // Ignore a tick of an earlier life, or one that was rescheduled.
-                if self.nodes[node].life != life || self.nodes[node].tick_at != Some(self.now) {
-                    return Ok(());
-                }
-                self.nodes[node].tick_at = None;
-                self.feed_ledger(node, LedgerInput::Tick)
-            }
-            Event::ElectorTick { node, life } => {
-                if self.electors[node].life != life || self.electors[node].tick_at != Some(self.now) {
-                    return Ok(());
-                }
-                self.electors[node].tick_at = None;
-                self.feed_elector(node, ElectorInput::Tick)
-            }
-            Event::HomeTick { life } => {
-                if self.home.life != life || self.home.tick_at != Some(self.now) {
-                    return Ok(());
-                }
-                self.home.tick_at = None;
-                self.feed_home(HomeInput::Tick)
-            }
-            Event::AgentStart { node, life } if self.nodes[node].life == life => self.start_agent(node),
-            Event::ElectorStart { node, life } if self.electors[node].life == life => {
-                self.start_elector(node)
-            }
-            Event::HomeStart { life } if self.home.life == life => self.start_home(),
+            Event::Tick { core, life } => self.tick(core, life),
+            Event::Start { core, life } => self.start(core, life),
             Event::Process { node, boot, event } if self.nodes[node].boot == boot => {
                 processes::handle(self, node, event)
             }
@@ -275,11 +248,7 @@ impl World {
                 Ok(())
             }
             Event::FaultsEnd => self.end_faults(),
-            Event::AgentStart { .. }
-            | Event::ElectorStart { .. }
-            | Event::HomeStart { .. }
-            | Event::Process { .. }
-            | Event::Inspect => Ok(()),
+            Event::Process { .. } | Event::Inspect => Ok(()),
         }
     }
 
@@ -460,7 +429,7 @@ fn cluster_name(cluster: u32) -> ClusterName {
 fn elector_host(config: ElectorConfig, founds: bool) -> ElectorHost {
     let voter = Voter { member: config.lead.id, incarnation: Incarnation(1) };
     let disk = if founds { founding_journal(voter, Vec::new()) } else { Vec::new() };
-    ElectorHost { config, elector: None, disk, life: 0, tick_at: None }
+    ElectorHost { config, elector: None, disk, life: Life::default() }
 }
 
 fn node_host(number: u32, cluster: u32, lease: LeaseConfig, rng: &mut fastrand::Rng) -> NodeHost {
@@ -484,10 +453,8 @@ fn node_host(number: u32, cluster: u32, lease: LeaseConfig, rng: &mut fastrand::
         runtime: Runtime::default(),
         capacity,
         foreign: Resources::default(),
-        life: 0,
+        life: Life::default(),
         boot: 0,
-        tick_at: None,
-        reported_commits: std::collections::BTreeSet::new(),
         known_term: Term::default(),
     }
 }

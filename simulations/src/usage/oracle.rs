@@ -93,7 +93,7 @@ impl PromiseOracle {
     }
 
     /// Notes a message that the ledger on `host` sends.
-    pub(crate) fn note_message(&mut self, now: u64, host: usize, message: &ControlMessage) {
+    fn note_message(&mut self, now: u64, host: usize, message: &ControlMessage) {
         if !matches!(message.plain(), ControlMessage::LeaseRequest { facts: Some(_), .. }) {
             return;
         }
@@ -112,6 +112,9 @@ impl PromiseOracle {
         seen: Observation<'_>,
         drawn: &mut Drawn,
     ) -> Result<(), Violation> {
+        if let Observation::LedgerMessage { host, message } = seen {
+            self.note_message(scene.now(), host, message);
+        }
         let Observation::LedgerRecord { host, record: LedgerRecord::Committed { replica, token, spec } } =
             seen
         else {

@@ -2,7 +2,6 @@
 
 use codeco_membership::sites::Needs;
 use codeco_placement::home::{HomeInput, HomeNote, HomeOutput, HomeRecord};
-use codeco_protocol::messages::ControlMessage;
 
 use super::super::disks::SyncOutcome;
 use super::super::machine::Machine;
@@ -98,12 +97,7 @@ impl World {
         for output in others {
             match output {
                 HomeOutput::Send { to, message } => {
-                    if let ControlMessage::Offer { replica, mandate, term, .. } = message.plain() {
-                        // Remember the highest term to which each mandate was offered.
-                        let offered = &mut self.machines[host].offered;
-                        let highest_term = offered.entry((replica.clone(), *mandate)).or_insert(*term);
-                        *highest_term = (*highest_term).max(*term);
-                    }
+                    self.observe(Observation::HomeMessage { home: host, message: &message })?;
                     messages.extend(self.host_of(to).map(|to| (to, message)));
                 }
                 HomeOutput::Note(note) => {
@@ -174,10 +168,7 @@ impl World {
             HomeRecord::Mandated { replica, cluster, .. } if self.draws_manifests() => {
                 self.check_mandate(host, replica, cluster)?;
             }
-            HomeRecord::HandedBack { replica, mandate } | HomeRecord::WrittenOff { replica, mandate, .. } => {
-                self.counts.handed_back += u64::from(matches!(record, HomeRecord::HandedBack { .. }));
-                self.machines[host].offered.remove(&(replica.clone(), *mandate));
-            }
+            HomeRecord::HandedBack { .. } => self.counts.handed_back += 1,
             HomeRecord::Recalling { .. } => self.counts.recalls += 1,
             HomeRecord::Removed { .. } => self.counts.removed += 1,
             _ => {}

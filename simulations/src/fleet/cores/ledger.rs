@@ -72,7 +72,10 @@ impl World {
         for record in records {
             self.observe(Observation::LedgerRecord { host, record: &record })?;
             self.oracles.closed.on_ledger_record(self.now, host, &record);
-            self.note_ledger_record(host, &record);
+            if let LedgerRecord::Committed { replica, token, .. } = &record {
+                let name = &self.machines[host].name;
+                self.log.line(self.now, format_args!("{name} promises {replica} {token}"));
+            }
             self.machines[host].disk.ledger.records.push(record);
         }
         // This deliberate defect, which tests switch on, skips the sync.
@@ -111,14 +114,7 @@ impl World {
             match output {
                 LedgerOutput::Send { to, message } => {
                     self.oracles.closed.check_answer(self.now, host, &message)?;
-                    if let (ControlMessage::Committed { replica, token }, Some(node)) =
-                        (&message, &mut self.machines[host].node)
-                    {
-                        node.reported_commits.insert((replica.clone(), *token));
-                    }
-                    if let Some(learning) = &mut self.shared.learning {
-                        learning.oracle.note_message(self.now, host, &message);
-                    }
+                    self.observe(Observation::LedgerMessage { host, message: &message })?;
                     let message = self.inflate_capacity(host, message);
                     messages.extend(self.host_of(to).map(|to| (to, message)));
                 }
@@ -158,20 +154,6 @@ impl World {
         let ledger = self.machines[host].process.as_ref().and_then(|process| process.ledger.as_ref());
         if let Some(next) = ledger.map(Ledger::next_tick) {
             self.schedule_tick(host, next, |ticks| &mut ticks.ledger, |life| Event::Ledger { host, life });
-        }
-    }
-
-    fn note_ledger_record(&mut self, host: usize, record: &LedgerRecord) {
-        let Some(node) = &mut self.machines[host].node else { return };
-        match record {
-            LedgerRecord::Closed { replica, token, .. } => {
-                node.reported_commits.remove(&(replica.clone(), *token));
-            }
-            LedgerRecord::Committed { replica, token, .. } => {
-                let name = &self.machines[host].name;
-                self.log.line(self.now, format_args!("{name} promises {replica} {token}"));
-            }
-            _ => {}
         }
     }
 

@@ -35,7 +35,7 @@ impl World {
         }
         let moment = Moment::on(self.home_machine(), self);
         let Some(learning) = &mut self.shared.learning else { return Ok(()) };
-        let first = self.home.home.as_mut().map(|home| (FIRST_HOME, home, self.home.life));
+        let first = self.home.home.as_mut().map(|home| (FIRST_HOME, home, self.home.life.number));
         let second = self.peer.as_mut().map(|peer| (SECOND_HOME, &mut peer.home, 0));
         for (seat, home, life) in first.into_iter().chain(second) {
             if let Some(profiles) = learning.profiles_for(Reader::Home(seat), life, moment) {
@@ -49,7 +49,7 @@ impl World {
         let moment = Moment::on(node, self);
         let Some(learning) = &mut self.shared.learning else { return Ok(()) };
         let host = &mut self.nodes[node];
-        let agent = host.ledger.as_ref().map(|ledger| Agent { ledger, life: host.life });
+        let agent = host.ledger.as_ref().map(|ledger| Agent { ledger, life: host.life.number });
         let inputs = learning.tend(node, agent, &mut host.runtime, moment, &mut self.shared.drawn)?;
         for input in inputs {
             self.log.line(self.now, format_args!("{:?} learns {input:?}", self.nodes[node].config.id));
@@ -66,7 +66,8 @@ impl World {
         let host = &self.electors[node];
         let is_lead = host.elector.as_ref().is_some_and(|elector| elector.elected_lead().is_some());
         let learning = self.shared.learning.as_mut().filter(|_| is_lead);
-        let Some(weeks) = learning.and_then(|learning| learning.weeks_for(node, host.life, moment)) else {
+        let Some(weeks) = learning.and_then(|learning| learning.weeks_for(node, host.life.number, moment))
+        else {
             return Ok(());
         };
         self.log.line(self.now, format_args!("lead {:?} expects {weeks:?}", self.nodes[node].config.id));

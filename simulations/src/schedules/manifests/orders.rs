@@ -277,7 +277,7 @@ impl World {
             world.reboot(node)?;
             world.drop_messages_of(world.nodes[node].config.id);
             world.nodes[node].disk.clear();
-            world.nodes[node].reported_commits.clear();
+            world.shared.oracles.durable.note_lost_ledger(node);
             world.electors[node].disk.clear();
             Ok(())
         })
