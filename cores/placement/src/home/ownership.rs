@@ -17,7 +17,7 @@ use codeco_protocol::messages::{BackupAnswer, ControlMessage};
 use codeco_protocol::token::{Epoch, MandateId};
 use codeco_protocol::units::WallTime;
 use codeco_protocol::wire::Opaque;
-use codeco_protocol::workload::WorkloadSpec;
+use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
 use super::validation::NUMBER_MAX;
 use super::{AdoptionPolicy, App, Home, HomeNote, HomeOutput, HomeRecord, ServiceSpec};
@@ -134,6 +134,28 @@ fn common_mandates(uid: AppUid, local: &App, other: &App) -> Vec<(ReplicaId, Man
         }
     }
     common
+}
+
+/// Returns the assignments of `fence` replicas whose tokens may be lower than those of the loser's own copies. Shared
+/// storage would reject them for good, because an assignment keeps the epoch under which it was given.
+fn outranked_mandates(uid: AppUid, winner: &App, loser: &App) -> Vec<(ReplicaId, MandateId)> {
+    let is_fenced =
+        |app: &App, name| app.service(name).is_some_and(|it| it.spec.partition == PartitionPolicy::Fence);
+    let mut outranked = Vec::new();
+    for ((service, index), ours) in &winner.replicas {
+        let Some(held) = ours.mandate.as_ref().filter(|held| !held.recalling) else { continue };
+        let Some(rival) = loser.replica(service, *index).and_then(|it| it.mandate.as_ref()) else { continue };
+        let is_known = ours
+            .mandate
+            .iter()
+            .chain(&ours.lost)
+            .any(|own| own.id == rival.id && own.cluster == rival.cluster);
+        let is_higher = held.accepted.as_ref().is_some_and(|(.., token)| token.epoch > loser.epoch);
+        if !is_known && !is_higher && (is_fenced(winner, service) || is_fenced(loser, service)) {
+            outranked.push((ReplicaId { app: uid, service: service.clone(), index: *index }, held.id));
+        }
+    }
+    outranked
 }
 
 impl Home {
@@ -305,6 +327,10 @@ impl Home {
                 }
             }
             self.lay_tracks(Some(local), &mut spec, generation, &renewed);
+        }
+        for (replica, mandate) in outranked_mandates(uid, local, other) {
+            self.before_recall(&replica, mandate, out);
+            self.record(HomeRecord::Recalling { replica, mandate }, out);
         }
         self.record(HomeRecord::Applied { app: uid, epoch, generation, spec, created }, out);
         // The log comes last, so that a home that crashes in between repeats this step.

@@ -351,3 +351,30 @@ fn home_that_has_taken_over_stops_replicas_that_its_backup_lacked_once_their_cha
         assert_eq!(recalled_on_reminder(&mut members.0[1]), [1]);
     }
 }
+
+#[test]
+fn prevailing_home_reassigns_a_fence_replica_whose_token_the_other_home_has_exceeded() {
+    for policy in ["fence", "autonomous"] {
+        let assign = |fixture: &mut Fixture, index, id, lead| {
+            let (replica, mandate) = (replica(index), MandateId(id));
+            fixture
+                .home
+                .record(HomeRecord::Mandated { replica, mandate, cluster: cluster(lead) }, &mut vec![]);
+        };
+        let mut members = Members::new();
+        members.apply(0, manifest(2, "replicas: 2, adoptAfter: 10s"), 10);
+        assign(&mut members.0[0], 0, 1, EAST);
+        members.run(ALL);
+
+        members.run(&[1]);
+        assign(&mut members.0[1], 1, 1_001, WEST);
+        assign(&mut members.0[0], 1, 1, EAST);
+        members.apply(0, manifest(3, &format!("replicas: 2, partitionPolicy: {policy}")), 20);
+        members.run(ALL);
+
+        assert_eq!(members.homes(ALL), [(0, 3)]);
+        let replicas = members.0[0].home.app(APP).unwrap().replicas.values();
+        let recalled = Vec::from_iter(replicas.map(|it| it.mandate.as_ref().unwrap().recalling));
+        assert_eq!(recalled, [false, policy == "fence"]);
+    }
+}
