@@ -242,11 +242,21 @@ impl Home {
         else {
             return;
         };
-        let Ok(Some(progress)) = fields.get::<RunProgress>() else { return };
         let Some(entry) = self.replica_mut(replica) else { return };
-        if !entry.mandate.as_ref().is_some_and(|held| held.id == *mandate && held.cluster == *cluster) {
+        let Some(held) =
+            entry.mandate.as_ref().filter(|held| held.id == *mandate && held.cluster == *cluster)
+        else {
             return;
-        }
+        };
+        let Ok(Some(progress)) = fields.get::<RunProgress>() else {
+            // A leader that returns no progress has never taken the job, so the schedule stands where it was.
+            let before =
+                entry.schedule_reached.filter(|(it, _)| it.0 + 1 == mandate.0 && held.accepted.is_none());
+            if let Some((_, point)) = before {
+                self.note_schedule_point(replica, *mandate, point, out);
+            }
+            return;
+        };
         let succeeded = progress.has_succeeded.then_some(progress.generation);
         let failed = progress.has_failed.then_some(progress.generation);
         let owes = if progress.is_ordered { SchedulePoint::OwesOrder } else { SchedulePoint::Owes };
@@ -258,9 +268,7 @@ impl Home {
         let is_news = entry.schedule_reached != reached;
         entry.run_progress = Some(Box::new(progress));
         if let Some((mandate, point)) = reached.filter(|_| is_news) {
-            let service = replica.service.clone();
-            let mark = Mark::ScheduleReached { service, index: replica.index, mandate, point };
-            self.record(HomeRecord::Marked { app: replica.app, mark }, out);
+            self.note_schedule_point(replica, mandate, point, out);
         }
         if let Some(generation) = failed {
             self.note_failed(replica, generation, out);
@@ -268,6 +276,18 @@ impl Home {
         if let Some(generation) = succeeded {
             self.note_finished(replica, generation, out);
         }
+    }
+
+    fn note_schedule_point(
+        &mut self,
+        replica: &ReplicaId,
+        mandate: MandateId,
+        point: SchedulePoint,
+        out: &mut Vec<HomeOutput>,
+    ) {
+        let mark =
+            Mark::ScheduleReached { service: replica.service.clone(), index: replica.index, mandate, point };
+        self.record(HomeRecord::Marked { app: replica.app, mark }, out);
     }
 
     /// Lets the next mandate serve a restart or an order that the current one, which is being handed back, has not got.

@@ -105,6 +105,20 @@ fn owed_run_outlasts_a_restart_also_if_a_later_assignment_was_dropped_before_the
 }
 
 #[test]
+fn owed_run_outlasts_a_restart_also_if_the_next_cluster_never_took_the_job() {
+    let mut fixture = Fixture::with_job(job(HOURLY), RunPhase::Waiting);
+    let progress = RunProgress { generation: 1, owed_ms: Some(3_600_000), ..RunProgress::default() };
+    let asked = fixture.return_job(&progress);
+    fixture.go_on(asked);
+    let mut restarted = Fixture::from_journal(fixture.home.snapshot());
+    let (epoch, mandate) = (Epoch { number: 1, owner: HOME }, MandateId(2));
+    let asked =
+        restarted.receive(WEST, M::Returned { term: term(1, WEST), epoch, mandate, replica: replica(0) });
+    let progress = offered(restarted.go_on(asked)).unwrap().take_run_progress();
+    assert_eq!(progress.and_then(|it| it.owed_ms), Some(3_600_000));
+}
+
+#[test]
 fn job_of_each_cluster_leaves_a_drained_one_after_its_run() {
     assert_needs(Rule::RunEndsByItself, || {
         let mut spec = job(None);
