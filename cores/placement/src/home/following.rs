@@ -125,8 +125,10 @@ impl HomeReplica {
     pub(super) fn is_held_up_by_source(&self, is_outdated: bool) -> bool {
         let Some(held) = &self.mandate else { return false };
         let is_held_up = if is_outdated {
-            held.supply.is_lacking()
-                && (held.loss.is_some() || self.active_tie().is_some() || self.pin.is_some())
+            let has_lost_it = held.loss.is_some() || self.active_tie().is_some() || self.pin.is_some();
+            // It keeps asking the clusters that have its source, and needs no slot to move there.
+            let is_refused_elsewhere = held.follows_source() && self.waiting.is_some();
+            (held.supply.is_lacking() && has_lost_it) || is_refused_elsewhere
         } else {
             held.loss.is_some()
         };

@@ -142,6 +142,23 @@ fn rollout_passes_over_a_replica_without_its_source_and_reaches_it_later() {
     });
 }
 
+#[test]
+fn rollout_passes_over_a_replica_whose_source_is_only_in_a_cluster_that_refuses_it() {
+    let mut sites = serving(&[(EAST, "a"), (EAST, "b")]);
+    sites.full = vec![WEST];
+    sites.set(EAST, "a", Stale);
+    sites.set(WEST, "a", Fresh);
+    let mut next = per_source();
+    next.services[0].spec.resources.cpu = MilliCpu(20);
+    sites.apply(next);
+    sites.run(30);
+    assert_eq!(Vec::from_iter(sites.copies.values().map(|copy| copy.generation)), [1, 2]);
+    sites.full.clear();
+    sites.run(30);
+    assert_eq!(sites.places(), [(0, WEST, "a"), (1, EAST, "b")]);
+    assert_eq!(sites.copies[&0].generation, 2);
+}
+
 /// Returns the specification of a manifest with `each: source`, which a class binds to `region`, if there is one.
 fn from_manifest(image: &str, rollout: &str, region: Option<&str>) -> AppSpec {
     let container =

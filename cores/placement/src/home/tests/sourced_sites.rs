@@ -42,6 +42,8 @@ pub(super) struct Sites {
     pub(super) in_sight: Vec<MemberId>,
     /// The leads that answer nothing.
     pub(super) mute: Vec<MemberId>,
+    /// The leaders that refuse every bid.
+    pub(super) full: Vec<MemberId>,
     pub(super) hold: SourceHold,
     /// A change to the facts of every node.
     pub(super) adjust_node: fn(&mut NodeFacts),
@@ -61,6 +63,7 @@ impl Sites {
             sources: [EAST, WEST, NORTH].map(|lead| (lead, BTreeMap::new())).into(),
             in_sight: vec![EAST, WEST, NORTH],
             mute: Vec::new(),
+            full: Vec::new(),
             hold: SourceHold::NoPlace,
             adjust_node: |_| (),
             adjust_report: |_| (),
@@ -223,7 +226,9 @@ impl Sites {
                 let is_required = needed.by_service.get("s").is_some_and(|needs| !needs.list[0].preferred);
                 let line = |demand: &Demand| {
                     let pin = needed.pins.get(&format!("s/{}", demand.replica.index));
-                    if is_required && self.fresh_source(lead, pin).is_none() {
+                    if self.full.contains(&lead) {
+                        no_room(demand)
+                    } else if is_required && self.fresh_source(lead, pin).is_none() {
                         BidLine { answer: Err("no source".into()), ..no_room(demand) }
                     } else {
                         BidLine { answer: Ok((1.0, NodeName::new("n").unwrap())), ..no_room(demand) }
