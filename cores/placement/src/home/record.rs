@@ -284,7 +284,7 @@ impl HomeRecord {
             | Self::Finished { replica, .. }
             | Self::Reconciled { replica, .. } => Some(replica.app),
             Self::Extended { app, .. } => *app,
-            // Checkpoints are left out of backups, because keepers never place the replica.
+            // Checkpoints are left out of backups, because their references may be secrets.
             Self::Removed { .. }
             | Self::CheckpointReturned { .. }
             | Self::GivenTo { .. }

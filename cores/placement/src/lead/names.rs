@@ -120,5 +120,14 @@ impl Lead {
         for (replica, m) in self.mandates.of_app(app).filter(|(_, m)| m.home == home) {
             self.send(from, self.holds_message(replica, m), out);
         }
+        // A checkpoint's reference may be a secret, so no backup has it.
+        let with_checkpoint = self.handed_back.iter().filter(|((replica, _), entry)| {
+            replica.app == app && entry.checkpoint.is_some() && !self.mandates.contains_key(replica)
+        });
+        let returned =
+            Vec::from_iter(with_checkpoint.map(|((replica, _), it)| (replica.clone(), it.mandate)));
+        for (replica, mandate) in returned {
+            self.handle_recall(now, from, home, mandate, &replica, out);
+        }
     }
 }

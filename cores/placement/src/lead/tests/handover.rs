@@ -213,3 +213,17 @@ fn late_checkpoint_replaces_the_one_that_its_copy_was_given() {
         Some(Checkpoint { reference: reference_seven(), fresh: false })
     );
 }
+
+#[test]
+fn hub_that_takes_over_gets_the_checkpoint_of_a_replica_without_a_cluster() {
+    const HUB: MemberId = MemberId(77);
+    let (mut harness, token, left) = with_late_checkpoint();
+    harness.send_recall(1);
+    harness.receive(N1, left);
+    harness.send_closed(N1, token, ClosedReason::Stopped);
+    let epoch = Epoch { number: 9, owner: HUB };
+    let sent = harness.receive(HUB, M::TakeOver { app: replica().app, epoch });
+    let is_hand_back =
+        |m: &M| matches!(m, M::HandedBack { checkpoint, .. } if checkpoint.reference == reference_seven());
+    assert!(sent.iter().any(|(to, message)| *to == HUB && is_hand_back(message)), "{sent:?}");
+}
