@@ -447,7 +447,14 @@ impl Home {
         if recalled && held.node().is_some() {
             self.note_recalled_copy(replica, cluster);
         }
-        let overlooks_data = self.app(replica.app).is_some_and(|app| app.overlooks_data(replica, mandate));
+        // A leader that gives no reason may have obeyed another home's recall.
+        let may_be_recalled =
+            declined.is_none() && self.app(replica.app).is_some_and(super::App::may_have_other_home);
+        if may_be_recalled && !recalled {
+            self.before_recall(replica, mandate, out);
+        }
+        let overlooks_data =
+            may_be_recalled || self.app(replica.app).is_some_and(|app| app.overlooks_data(replica, mandate));
         self.owe_missed_orders(replica, mandate);
         self.record_checkpoint(replica, mandate, checkpoint, out);
         self.take_back(replica, mandate, out);

@@ -41,6 +41,10 @@ impl App {
         self.extensions.get("").unwrap_or_default()
     }
 
+    pub(super) fn may_have_other_home(&self) -> bool {
+        self.taken_over || !self.possible_adopters.is_empty()
+    }
+
     /// Returns `true` if a take-over's backup no longer matters: the changes that it lacked were discarded, or a user
     /// has made a later one.
     pub(super) fn has_overruled_former_home(&self) -> bool {

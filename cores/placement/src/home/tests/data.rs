@@ -61,6 +61,25 @@ impl Fixture {
 }
 
 #[test]
+fn replica_that_an_adopter_has_recalled_stays_with_its_data() {
+    let mut fixture = Fixture::with_data(DataPolicy::Stay);
+    let kept =
+        HomeRecord::KeptBy { app: AppUid(1), member: MemberId(9), epoch: Epoch { number: 1, owner: HOME } };
+    fixture.journal.push(kept);
+    for has_report in [true, false] {
+        let mut fixture = Fixture::from_journal(fixture.journal.clone());
+        if has_report {
+            fixture.report_accepted(EAST, 0, 1);
+        }
+        let asked = fixture.return_mandate(EAST, 0);
+        fixture.bid_for_a_while(asked);
+        let asked = fixture.advance(Micros::from_secs(60));
+        fixture.bid_for_a_while(asked);
+        assert_eq!(fixture.holder(0), EAST);
+    }
+}
+
+#[test]
 fn drain_of_its_cluster_does_not_move_a_replica_away_from_its_data() {
     let mut fixture = Fixture::with_data(DataPolicy::Stay);
     let mut restarted = Fixture::from_journal(fixture.home.snapshot());
