@@ -78,11 +78,14 @@ impl Data {
                     && held.accepted.as_ref().is_some_and(|(.., token)| *token == copy.token)
             });
             // After a change of `each` the place of an outdated copy is gone, and would be a new one if it came back.
+            // A version without volumes may go anywhere.
             if is_reported
                 && scene
                     .home_of(copy.replica.app)
                     .is_some_and(|(_, app)| app.wants(&copy.replica.service, copy.replica.index))
-                && scene.service_of(&copy.replica).is_some_and(|it| it.spec.each() == copy.spec.each())
+                && scene
+                    .service_of(&copy.replica)
+                    .is_some_and(|it| it.spec.each() == copy.spec.each() && has_data(&it.spec))
             {
                 self.last_ready.insert(scene.place_of(host, copy), (host, copy.clone()));
             }
