@@ -66,6 +66,8 @@ pub mod numbers {
         NODE_CLAIMS = 51;
         /// Field of `BidRequest`: the claims that its services need.
         NEEDED_CLAIMS = 52;
+        /// Field of `BidRequest`: [`crate::host_ports::NeededPorts`].
+        NEEDED_PORTS = 53;
         /// Field of `LeaseRequest`: [`crate::usage::Promises`].
         PROMISES = 70;
         /// Field of `BidRequest`: [`crate::usage::BidUsage`].

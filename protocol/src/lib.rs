@@ -23,6 +23,7 @@ pub mod election;
 pub mod extension;
 pub mod gossip;
 pub mod growth;
+pub mod host_ports;
 pub mod ids;
 pub mod image_pulls;
 pub mod images;

@@ -27,6 +27,7 @@ const FIELDS: &[u16] = &[
     numbers::AFTER_RUN,
     numbers::WAITS_FOR,
     numbers::NEEDED_CLAIMS,
+    numbers::NEEDED_PORTS,
     numbers::PROMISES,
     numbers::BID_USAGE,
     numbers::GROW_FOR,

@@ -15,7 +15,9 @@ const fn topic_of_extension(number: u16) -> Option<Topic> {
         n::ROLLBACK | n::RUN_PROGRESS | n::AFTER_RUN | n::GROW_FOR | n::MAY_GROW => Topic::Placement,
         n::RANGE_TERMS | n::RANGE_REPORT | n::SPARES | n::SCALERS | n::NODE_PORTS => Topic::Placement,
         n::UNREACHABLE_SERVICES => Topic::Placement,
-        n::NAME_OFFERED | n::NAME_KEPT | n::SUCCESSOR | n::NEEDED_CLAIMS => Topic::Applications,
+        n::NAME_OFFERED | n::NAME_KEPT | n::SUCCESSOR | n::NEEDED_CLAIMS | n::NEEDED_PORTS => {
+            Topic::Applications
+        }
         n::NODE_CLAIMS
         | n::FORGOTTEN_NODES
         | n::CARBON_READING

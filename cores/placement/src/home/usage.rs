@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use codeco_protocol::extension::Extensions;
+use codeco_protocol::host_ports::NeededPorts;
 use codeco_protocol::ids::{ClusterName, ServiceName};
 use codeco_protocol::usage::{BidUsage, ServiceKey, ServiceUsage, UsageProfile};
 
@@ -28,17 +29,22 @@ impl Home {
     ) -> Extensions {
         let names: BTreeSet<&ServiceName> = wanted.iter().map(|(service, _)| service).collect();
         let mut usage = BidUsage::default();
+        let mut ports = NeededPorts::default();
         for service in names.into_iter().filter_map(|name| app.service(name)) {
+            let workload = app.workload_in(service, cluster);
+            ports.add(service.name.as_str(), &workload);
             let profile = self.profiles.get(&ServiceKey::of(&service.spec, &service.name));
             if profile.is_some() || service.spec.admission().allows_trimming() {
-                let of_service =
-                    ServiceUsage::new(&app.workload_in(service, cluster), profile.map(Arc::as_ref));
+                let of_service = ServiceUsage::new(&workload, profile.map(Arc::as_ref));
                 usage.by_service.insert(service.name.to_string(), of_service);
             }
         }
         let mut fields = app.claim_fields();
+        // A request has far fewer fields than a list can hold.
+        if !ports.by_service.is_empty() {
+            let _ = fields.set(&ports);
+        }
         if !usage.by_service.is_empty() {
-            // A request has far fewer fields than a list can hold.
             let _ = fields.set(&usage);
         }
         fields

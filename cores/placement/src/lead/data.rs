@@ -301,7 +301,7 @@ impl Lead {
                 rules: m.rules.clone(),
                 has_fence_policy: m.spec.partition == PartitionPolicy::Fence,
             };
-            self.unmet.record(now, &m.context, &demand, &m.needs);
+            self.unmet.record(now, &m.context, &demand, &m.needs, Some(&m.ports));
             // A new node is of no use to a replica whose data is on another.
             if self.tie(m) != Some(Tie::Node) {
                 let context = m.context.clone();

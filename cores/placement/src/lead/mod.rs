@@ -419,8 +419,9 @@ impl Lead {
                 self.handle_status(now, from, &replica, token, run, order);
             }
             M::BidRequest { request, context, demands } => {
-                // Without the claims a bid may be too hopeful, and the offer is then declined.
+                // Without the claims and ports a bid may be too hopeful, and the offer is then declined.
                 let claims = fields.get().ok().flatten().unwrap_or_default();
+                let ports = ports::Ports::in_bid(fields.get().ok().flatten().unwrap_or_default());
                 let usage = fields.get().ok().flatten().unwrap_or_default();
                 self.learn_from_bid(now, &context, &usage);
                 let grow_for = fields.get().ok().flatten().unwrap_or_default();
@@ -432,6 +433,7 @@ impl Lead {
                     demands,
                     grow_for,
                     claims,
+                    ports,
                     sources,
                     usage,
                     spares,

@@ -25,6 +25,7 @@ use super::constraints::{NodeRequest, Tentative, cost_of, power_of};
 use super::learned::UsageTerms;
 use super::ordered_runs::only_orders_runs;
 use super::placing::weighing;
+use super::ports::Ports;
 use super::replace::HomeReport;
 use super::run_progress::continue_offered_run;
 use super::state::{HomeExchange, PlacementHolds, Replacement};
@@ -63,6 +64,7 @@ pub(super) struct BidRequest {
     pub(super) demands: Vec<Demand>,
     pub(super) grow_for: GrowFor,
     pub(super) claims: NeededClaims,
+    pub(super) ports: BTreeMap<String, Ports>,
     pub(super) sources: NeededSources,
     pub(super) usage: BidUsage,
     pub(super) spares: Spares,
@@ -568,6 +570,7 @@ impl Lead {
                 tentative: &tentative,
                 summed: summed.get(service),
                 claims: asked.claims_of(&demands[index]),
+                ports: asked.ports.get(service.as_str()),
                 sources: SourceRequest::of(&needs[index]),
                 terms: UsageTerms::in_bid(&asked.usage, &demands[index].replica),
                 free_by_node: free_by_node.as_ref(),
@@ -608,7 +611,9 @@ impl Lead {
             lines.push(line);
         }
         met.into_iter().for_each(|(demand, _)| self.unmet.forget(now, &demand.replica));
-        unmet.into_iter().for_each(|(demand, needs)| self.unmet.record(now, context, demand, needs));
+        for (demand, needs) in unmet {
+            self.unmet.record(now, context, demand, needs, asked.ports.get(demand.replica.service.as_str()));
+        }
         self.compare_with_mandates(now, from, context, demands, &mut lines, out);
         let cluster = self.config.cluster.clone();
         let fields = self.note_growth(now, asked, &lines);

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::demands::HOST_NETWORK_LABEL;
+use codeco_protocol::host_ports::{HostPorts, NeededPorts};
 use codeco_protocol::ids::{NodeId, ReplicaId};
 use codeco_protocol::messages::{HeldBrief, HeldPhase, HeldReplica, RunPhase};
 use codeco_protocol::token::Token;
@@ -34,6 +35,15 @@ pub(super) struct Ports {
 impl Ports {
     pub(super) fn of(spec: &WorkloadSpec) -> Self {
         Self { on_any_node: spec.host_ports(), in_host_network: spec.ports_in_host_network() }
+    }
+
+    /// Returns the ports that a bid request names, by service.
+    pub(super) fn in_bid(needed: NeededPorts) -> BTreeMap<String, Self> {
+        let of = |ports: HostPorts| Self {
+            on_any_node: BTreeSet::from_iter(ports.on_any_node),
+            in_host_network: BTreeSet::from_iter(ports.in_host_network),
+        };
+        needed.by_service.into_iter().map(|(service, ports)| (service, of(ports))).collect()
     }
 
     fn taken_in(&self, network: Network) -> impl Iterator<Item = &String> {
@@ -75,8 +85,7 @@ impl Lead {
             let has_host_network = || self.members.values().any(|member| member.network() == Network::Host);
             !wanted.on_any_node.is_empty() || (!wanted.in_host_network.is_empty() && has_host_network())
         };
-        let wanted = request.ports.or_else(|| self.ports_of_service(request.replica));
-        let wanted = wanted.filter(|_| Rule::PortsAreResources.is_enabled());
+        let wanted = request.ports.filter(|_| Rule::PortsAreResources.is_enabled());
         let Some(wanted) = wanted.filter(may_conflict) else { return BTreeMap::new() };
         let others = self.mandates.iter().filter(|(replica, _)| *replica != request.replica);
         let placed = others.flat_map(|(_, mandate)| mandate.ports_of_copies());
@@ -122,14 +131,6 @@ impl Lead {
             && copy.phase != HeldPhase::Reserved
             && !matches!(copy.run, RunPhase::Finished | RunPhase::Failed)
             && Rule::StrayKeepsItsPorts.is_enabled()
-    }
-
-    /// Returns the ports of the newest replica of the same service in this cluster. A bid names no ports, and
-    /// would otherwise promise a node that the offer cannot get. Those of a version that the home has replaced do not count.
-    fn ports_of_service(&self, replica: &ReplicaId) -> Option<&Ports> {
-        let siblings = self.mandates.of_app(replica.app).filter(|(other, _)| is_sibling(other, replica));
-        let (_, newest) = siblings.max_by_key(|(_, m)| (m.reporting.newest_generation, m.spec.generation))?;
-        (newest.spec.generation >= newest.reporting.newest_generation).then_some(&newest.ports)
     }
 }
 

@@ -15,6 +15,7 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::binding::SourceRequest;
 use super::constraints::NodeRequest;
+use super::ports::Ports;
 
 /// Minimum time for which a home must have been asking.
 const REQUESTED_FOR_MIN: Micros = Micros::from_secs(3);
@@ -38,6 +39,7 @@ pub(super) struct UnmetDemand {
     pub(super) context: AppContext,
     pub(super) demand: Demand,
     needs: Vec<Need>,
+    ports: Option<Ports>,
     first_requested: BootTime,
     last_requested: BootTime,
     /// The earliest time for the next search for room.
@@ -50,7 +52,7 @@ impl UnmetDemand {
     /// Returns the request for a node for this demand.
     pub(super) fn node_request<'a>(&'a self, refused: &'a BTreeSet<NodeId>) -> NodeRequest<'a> {
         let request = NodeRequest::from_demand(&self.context, &self.demand, refused);
-        NodeRequest { sources: SourceRequest::of(&self.needs), ..request }
+        NodeRequest { sources: SourceRequest::of(&self.needs), ports: self.ports.as_ref(), ..request }
     }
 
     /// Returns `true` if a search for room is due: the home has asked for long enough, still asks, and the
@@ -64,12 +66,19 @@ impl UnmetDemand {
 
 impl UnmetDemands {
     /// Records that no node had room for a replica.
-    pub(super) fn record(&mut self, now: BootTime, context: &AppContext, demand: &Demand, needs: &[Need]) {
+    pub(super) fn record(
+        &mut self,
+        now: BootTime,
+        context: &AppContext,
+        demand: &Demand,
+        needs: &[Need],
+        ports: Option<&Ports>,
+    ) {
         self.0.retain(|_, unmet| now.since(unmet.last_requested) < DEMAND_TTL);
         let existing = self.0.get_mut(&demand.replica);
-        if let Some(existing) =
-            existing.filter(|existing| existing.demand == *demand && existing.needs == needs)
-        {
+        if let Some(existing) = existing.filter(|existing| {
+            existing.demand == *demand && existing.needs == needs && existing.ports.as_ref() == ports
+        }) {
             existing.last_requested = now;
         } else if let Some(due) = self.admit(now, &demand.replica) {
             let (context, demand) = (context.clone(), demand.clone());
@@ -77,6 +86,7 @@ impl UnmetDemands {
                 context,
                 demand,
                 needs: needs.to_vec(),
+                ports: ports.cloned(),
                 first_requested: now,
                 last_requested: now,
                 due,
@@ -167,7 +177,7 @@ mod tests {
         for second in 0..40 {
             let now = BootTime(Micros::from_secs(second).0);
             // One demand more than the table holds.
-            (0..=max).for_each(|index| unmet.record(now, &context(), &demand(index), &[]));
+            (0..=max).for_each(|index| unmet.record(now, &context(), &demand(index), &[], None));
             seen.extend(unmet.due(now).map(|entry| entry.demand.replica.index));
             unmet.mark_tried(now, Micros(0));
         }
@@ -178,11 +188,11 @@ mod tests {
     fn only_repeated_demands_trigger_searches_with_growing_delays() {
         let (demand, context) = (demand(0), context());
         let (mut unmet, second) = (UnmetDemands::default(), |second| BootTime(Micros::from_secs(second).0));
-        unmet.record(second(0), &context, &demand, &[]);
+        unmet.record(second(0), &context, &demand, &[], None);
         assert_eq!(unmet.due(second(4)).count(), 0, "asked once, it was only a question");
         let due: Vec<u64> = (1..40)
             .filter(|at| {
-                unmet.record(second(*at), &context, &demand, &[]);
+                unmet.record(second(*at), &context, &demand, &[], None);
                 let is_due = unmet.due(second(*at)).count() > 0;
                 unmet.mark_tried(second(*at), Micros(0));
                 is_due
@@ -200,7 +210,7 @@ mod tests {
         for second in seconds {
             now = BootTime(Micros::from_secs(second).0);
             for demand in demands {
-                unmet.record(now, &context(), demand, &[]);
+                unmet.record(now, &context(), demand, &[], None);
             }
         }
         now

@@ -263,6 +263,18 @@ fn bid_request_names_the_claims_of_its_services() {
 }
 
 #[test]
+fn bid_request_names_the_ports_of_its_services() {
+    let mut spec = app(1, 100);
+    spec.services[0].spec.pod_spec_json =
+        r#"{"containers": [{"ports": [{"containerPort": 80, "hostPort": 8080}]}]}"#.into();
+    let (_, request) = Fixture::new().apply(spec).remove(0);
+    let (_, fields) = request.known_part(&mut 0).unwrap().into_parts();
+    let needed: codeco_protocol::host_ports::NeededPorts = fields.get().unwrap().unwrap();
+    let ports = &needed.by_service["s"];
+    assert_eq!([&ports.on_any_node, &ports.in_host_network], [&["8080/TCP"], &["80/TCP"]]);
+}
+
+#[test]
 fn replica_goes_back_to_its_data_if_a_version_without_volumes_was_given_back() {
     let mut fixture = Fixture::with_data(DataPolicy::Stay);
     fixture.apply(app(1, 100));

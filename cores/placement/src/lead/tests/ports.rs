@@ -1,6 +1,8 @@
 //! Tests of ports as resources of a node.
 
 use codeco_protocol::demands::HOST_NETWORK_LABEL;
+use codeco_protocol::extension::Extensions;
+use codeco_protocol::host_ports::NeededPorts;
 use codeco_protocol::messages::Demand;
 
 use super::workloads::*;
@@ -72,9 +74,14 @@ fn outdated_copy_keeps_its_port_until_it_has_stopped() {
     assert_eq!(place(&mut harness, 1, WEB), None);
 }
 
-/// Asks for bids on the replicas 1 and 2, and counts those that the lead would take.
-fn count_bids(harness: &mut Harness) -> usize {
-    let M::Offer { context, .. } = harness.offer(1, 1, PartitionPolicy::Autonomous) else { unreachable!() };
+/// Asks for bids on the replicas 1 and 2 with this port, and counts those that the leader would take.
+fn count_bids(harness: &mut Harness, port: &str) -> usize {
+    let M::Offer { context, mut spec, .. } = harness.offer(1, 1, PartitionPolicy::Autonomous) else {
+        unreachable!()
+    };
+    spec.pod_spec_json = format!(r#"{{"containers": [{{"ports": [{port}]}}]}}"#);
+    let mut needed = NeededPorts::default();
+    needed.add("s", &spec);
     let demand = |index| Demand {
         replica: ReplicaId { index, ..replica() },
         resources: size(100),
@@ -82,29 +89,26 @@ fn count_bids(harness: &mut Harness) -> usize {
         rules: PlaceRules::default(),
         has_fence_policy: false,
     };
-    let sent =
-        harness.receive(HOME, M::BidRequest { request: 1, context, demands: vec![demand(1), demand(2)] });
+    let request = M::BidRequest { request: 1, context, demands: vec![demand(1), demand(2)] };
+    let sent = harness.receive(HOME, request.with_fields(Extensions::of(&needed)));
     let [(HOME, M::Bid { lines, .. })] = &sent[..] else { panic!("{sent:?}") };
     lines.iter().filter(|line| line.answer.is_ok()).count()
 }
 
 #[test]
-fn bid_promises_no_more_copies_of_a_known_service_than_nodes_have_its_port_free() {
+fn bid_promises_no_more_copies_than_nodes_have_their_port_free() {
     let mut harness = lead_of(&[N1, N2], "true");
+    assert_eq!(count_bids(&mut harness, WEB), 2);
     place(&mut harness, 0, WEB).unwrap();
-    assert_eq!(count_bids(&mut harness), 1);
+    assert_eq!(count_bids(&mut harness, WEB), 1);
+    assert_eq!(count_bids(&mut lead_of(&[N1], "true"), WEB), 1);
 }
 
 #[test]
 fn bid_does_not_assume_the_ports_of_a_version_that_the_home_has_replaced() {
     let mut harness = lead_of(&[N1], "true");
     place(&mut harness, 0, WEB).unwrap();
-    let mut newer = harness.offer(1, 2, PartitionPolicy::Autonomous);
-    if let M::Offer { replace, .. } = &mut newer {
-        *replace = ReplacePolicy::Keep;
-    }
-    harness.receive(HOME, newer);
-    assert_eq!(count_bids(&mut harness), 2);
+    assert_eq!(count_bids(&mut harness, ""), 2);
 }
 
 #[test]
@@ -142,7 +146,8 @@ fn host_port_keeps_out_only_replicas_that_need_it_too() {
     let (mut harness, web) = (cluster_of(&[1_000]), with_host_port(1));
     Workload::of_app(2).run(&mut harness).unwrap();
     assert!(web.run(&mut harness).is_some());
-    assert_eq!(fit_in_bid(&mut harness, &[web.sibling("s", 1), web.sibling("other", 1)]), [false, true]);
+    let without_port = Workload::of_app(1).sibling("other", 1);
+    assert_eq!(fit_in_bid(&mut harness, &[web.sibling("s", 1), without_port]), [false, true]);
     assert_eq!(with_host_port(3).run(&mut harness), None);
 }
 

@@ -178,6 +178,10 @@ pub(super) fn pass_time(harness: &mut Harness, millis: u64, unreachable: &[NodeI
 /// Requests one bid for replicas of one application. Returns no lines if the leader does not answer.
 pub(super) fn bid_for(harness: &mut Harness, replicas: &[Workload], fields: Extensions) -> Vec<BidLine> {
     let demands = replicas.iter().map(Workload::demand).collect();
+    let mut ports = codeco_protocol::host_ports::NeededPorts::default();
+    replicas.iter().for_each(|it| ports.add(it.replica.service.as_str(), &it.spec));
+    let mut fields = fields;
+    fields.set(&ports).unwrap();
     let request = M::BidRequest { request: 1, context: replicas[0].context.clone(), demands };
     match harness
         .receive(replicas[0].epoch.owner, request.with_fields(fields))
