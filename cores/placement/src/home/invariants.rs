@@ -17,7 +17,15 @@ impl Home {
                     entry.mandate.as_ref().is_none_or(|held| held.offers.may_go_elsewhere()),
                     "a replica goes elsewhere only if the mandate rule agrees, or its mandate was declared lost"
                 );
-                debug_assert!(mandate.0 >= entry.next_mandate, "a mandate number is never used twice");
+                // An adopter may take on one of the numbers that it has skipped.
+                let is_adopter = self
+                    .app(replica.app)
+                    .is_some_and(|app| app.possible_adopters.contains_key(&self.config.id));
+                let is_skipped = is_adopter && entry.lost.last().is_some_and(|own| own.id < *mandate);
+                debug_assert!(
+                    mandate.0 >= entry.next_mandate || is_skipped,
+                    "a mandate number is never used twice"
+                );
             }
             HomeRecord::HandedBack { replica, mandate } => debug_assert!(
                 self.held(replica, *mandate).is_some_and(|held| held.offers.may_go_elsewhere())

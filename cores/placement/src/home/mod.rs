@@ -78,6 +78,7 @@ mod surplus;
 mod take_over;
 mod tombstones;
 mod tracks;
+mod two_homes;
 mod undated;
 mod unknown_mandates;
 mod usage;

@@ -5,20 +5,22 @@
 //! and the object payloads of that change, so nothing has to be transferred.
 //!
 //! The other home retires only once the prevailing one has *accounted for* it: a discarded change has been reported,
-//! and no generation number stands for two workloads. Until then each keeps sending its backup.
+//! no generation number stands for two workloads, and every replica that only the other has moved is known. Until then
+//! each keeps sending its backup.
 
 use std::cmp::Ordering;
 
 use codeco_protocol::change_log::ChangeLog;
 use codeco_protocol::extension::Extension;
-use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId, ServiceName};
+use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ServiceName};
 use codeco_protocol::in_place::InPlaceVersion;
 use codeco_protocol::messages::{BackupAnswer, ControlMessage};
-use codeco_protocol::token::{Epoch, MandateId};
+use codeco_protocol::token::Epoch;
 use codeco_protocol::units::WallTime;
 use codeco_protocol::wire::Opaque;
-use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
+use codeco_protocol::workload::WorkloadSpec;
 
+use super::two_homes::{common_mandates, later_mandates, outranked_mandates};
 use super::validation::NUMBER_MAX;
 use super::{AdoptionPolicy, App, Home, HomeNote, HomeOutput, HomeRecord, ServiceSpec};
 use crate::extensions::ExtensionChange;
@@ -103,6 +105,7 @@ fn has_accounted_for(winner: &App, loser: &App) -> bool {
     winner.epoch > loser.epoch
         && winner.change_log().includes(&loser.change_log())
         && !needs_new_generation(winner, loser)
+        && later_mandates(winner, loser).is_empty()
 }
 
 /// Returns the event for a change that is lost when `winner` replaces `loser`.
@@ -118,48 +121,6 @@ fn conflict(winner: &App, loser: &App) -> Option<HomeOutput> {
         kept: winner.epoch.owner,
         discarded: loser.epoch.owner,
     }))
-}
-
-/// Returns the assignments that both homes know. They pass to the successor, and are not recalled.
-fn common_mandates(uid: AppUid, local: &App, other: &App) -> Vec<(ReplicaId, MandateId)> {
-    let mut common = Vec::new();
-    for ((service, index), theirs) in &other.replicas {
-        let Some(ours) = local.replica(service, *index) else { continue };
-        for held in theirs.mandate.iter().chain(&theirs.lost) {
-            // Both homes may have given a replica's first assignment, each to a different cluster.
-            if ours
-                .mandate
-                .iter()
-                .chain(&ours.lost)
-                .any(|own| own.id == held.id && own.cluster == held.cluster)
-            {
-                common.push((ReplicaId { app: uid, service: service.clone(), index: *index }, held.id));
-            }
-        }
-    }
-    common
-}
-
-/// Returns the assignments of `fence` replicas whose tokens may be lower than those of the loser's own copies. Shared
-/// storage would reject them for good, because an assignment keeps the epoch under which it was given.
-fn outranked_mandates(uid: AppUid, winner: &App, loser: &App) -> Vec<(ReplicaId, MandateId)> {
-    let is_fenced =
-        |app: &App, name| app.service(name).is_some_and(|it| it.spec.partition == PartitionPolicy::Fence);
-    let mut outranked = Vec::new();
-    for ((service, index), ours) in &winner.replicas {
-        let Some(held) = ours.mandate.as_ref().filter(|held| !held.recalling) else { continue };
-        let Some(rival) = loser.replica(service, *index).and_then(|it| it.mandate.as_ref()) else { continue };
-        let is_known = ours
-            .mandate
-            .iter()
-            .chain(&ours.lost)
-            .any(|own| own.id == rival.id && own.cluster == rival.cluster);
-        let is_higher = held.accepted.as_ref().is_some_and(|(.., token)| token.epoch > loser.epoch);
-        if !is_known && !is_higher && (is_fenced(winner, service) || is_fenced(loser, service)) {
-            outranked.push((ReplicaId { app: uid, service: service.clone(), index: *index }, held.id));
-        }
-    }
-    outranked
 }
 
 impl Home {
@@ -246,7 +207,7 @@ impl Home {
         let epoch = other.epoch;
         if local.retired {
             // The successor may since have given an assignment of the same number, whose leader ignores this home.
-            let common = common_mandates(uid, local, other);
+            let common = common_mandates(local, other);
             if !common.is_empty() && self.backups.get(&uid).is_some_and(|backup| backup.epoch == epoch) {
                 self.record(HomeRecord::Retired { app: uid, common }, out);
             }
@@ -263,10 +224,7 @@ impl Home {
             Verdict::Retire => {
                 let name = local.spec.context.name.clone();
                 out.extend(conflict(other, local));
-                self.record(
-                    HomeRecord::Retired { app: uid, common: common_mandates(uid, local, other) },
-                    out,
-                );
+                self.record(HomeRecord::Retired { app: uid, common: common_mandates(local, other) }, out);
                 out.push(HomeOutput::Note(HomeNote::Superseded(uid, name, epoch)));
             }
         }
@@ -332,11 +290,25 @@ impl Home {
             }
             self.lay_tracks(Some(local), &mut spec, generation, &renewed);
         }
-        for (replica, mandate) in outranked_mandates(uid, local, other) {
+        let mut taken_on = Vec::new();
+        for (replica, held) in later_mandates(local, other) {
+            // This home's own copy may still run. Then one of the two stays, as after any reconnect.
+            let own = local.replica(&replica.service, replica.index).and_then(|it| it.mandate.as_ref());
+            taken_on.extend(own.map(|own| HomeRecord::Lost {
+                replica: replica.clone(),
+                mandate: own.id,
+                recalled: false,
+            }));
+            super::record::snapshot_mandate(&replica, held, &mut taken_on);
+        }
+        // The other home's permission to update was for its own version.
+        taken_on.retain(|record| !matches!(record, HomeRecord::Rolling { .. }));
+        for (replica, mandate) in outranked_mandates(local, other) {
             self.before_recall(&replica, mandate, out);
             self.record(HomeRecord::Recalling { replica, mandate }, out);
         }
         self.record(HomeRecord::Applied { app: uid, epoch, generation, spec, created }, out);
+        taken_on.into_iter().for_each(|record| self.record(record, out));
         // The log comes last, so that a home that crashes in between repeats this step.
         log.include(&other.change_log());
         self.record(log_record(uid, &log), out);

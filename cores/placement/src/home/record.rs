@@ -680,7 +680,7 @@ fn snapshot_replica(replica: &ReplicaId, entry: &HomeReplica, records: &mut Vec<
     }
 }
 
-fn snapshot_mandate(replica: &ReplicaId, held: &HomeMandate, records: &mut Vec<HomeRecord>) {
+pub(super) fn snapshot_mandate(replica: &ReplicaId, held: &HomeMandate, records: &mut Vec<HomeRecord>) {
     let replica = || replica.clone();
     let (mandate, cluster) = (held.id, held.cluster.clone());
     records.push(HomeRecord::Mandated { replica: replica(), mandate, cluster });

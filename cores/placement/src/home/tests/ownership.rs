@@ -89,6 +89,14 @@ impl Members {
         members.iter().filter_map(home).collect()
     }
 
+    /// Has a member move a replica, as after the return of its first assignment.
+    fn move_replica(&mut self, member: usize, index: u32, to: MemberId) {
+        let home = &mut self.0[member].home;
+        let mandate = MandateId(home.replica_mut(&replica(index)).unwrap().next_mandate);
+        home.replay(&HomeRecord::HandedBack { replica: replica(index), mandate: MandateId(1) });
+        home.replay(&HomeRecord::Mandated { replica: replica(index), mandate, cluster: cluster(to) });
+    }
+
     fn generation_at(&self, member: usize) -> u64 {
         self.0[member].home.app(APP).unwrap().spec.services[0].spec.generation
     }
@@ -376,5 +384,40 @@ fn prevailing_home_reassigns_a_fence_replica_whose_token_the_other_home_has_exce
         let replicas = members.0[0].home.app(APP).unwrap().replicas.values();
         let recalled = Vec::from_iter(replicas.map(|it| it.mandate.as_ref().unwrap().recalling));
         assert_eq!(recalled, [false, policy == "fence"]);
+    }
+}
+
+#[test]
+fn replica_that_only_one_home_has_moved_keeps_its_assignment_whichever_home_stays() {
+    for (movers, changed) in
+        [(&[0][..], None), (&[1], None), (&[0, 1], None), (&[0], Some(1)), (&[1], Some(0))]
+    {
+        let version = |number| manifest(number, "replicas: 2, adoptAfter: 10s");
+        let mut members = Members::new();
+        members.apply(0, version(2), 10);
+        for index in 0..2 {
+            let assigned = HomeRecord::Mandated {
+                replica: replica(index),
+                mandate: MandateId(1),
+                cluster: cluster(EAST),
+            };
+            members.0[0].home.record(assigned, &mut vec![]);
+        }
+        members.run(ALL);
+        members.run(&[1]);
+        for (index, member) in (0..).zip(movers) {
+            members.move_replica(*member, index, WEST);
+        }
+        changed.into_iter().for_each(|member| members.apply(member, version(3), 20));
+        members.run(ALL);
+
+        let [(home, _)] = members.homes(ALL)[..] else { panic!("{:?}", members.homes(ALL)) };
+        let in_the_west = |member: usize| {
+            let replicas = members.0[member].home.app(APP).into_iter().flat_map(|app| app.replicas.values());
+            let held = replicas.filter_map(|it| it.mandate.as_ref()).filter(|it| it.cluster == cluster(WEST));
+            Vec::from_iter(held.map(|it| it.recalling))
+        };
+        assert_eq!(in_the_west(home), vec![false; movers.len()], "{movers:?}, {changed:?}");
+        assert_eq!(in_the_west(1 - home), [false; 0], "the other home recalls none of them");
     }
 }
