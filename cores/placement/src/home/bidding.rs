@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::REPLICAS_PER_APP_MAX;
 use codeco_protocol::backoff::Backoff;
-use codeco_protocol::demands::{Priority, SpreadPreference};
+use codeco_protocol::demands::{PlaceRules, Priority, SpreadPreference};
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::growth::MayGrow;
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId, ServiceName};
@@ -500,8 +500,13 @@ impl Home {
         facts: &ClusterFacts,
         demand: Demand,
     ) -> Demand {
-        let resources = app.requests_in(service, facts.name.as_str()).clone();
-        Demand { resources, rules: self.rules_for(app, key, service, facts), ..demand }
+        // The newest version may fit nowhere, or only where the one in the offer does not.
+        let (version, resources) = match self.stand_in_for_bid(app, key, &facts.name) {
+            Some(good) => (good.service(), good.workload_in(&facts.name, service).resources),
+            None => (service, app.requests_in(service, facts.name.as_str()).clone()),
+        };
+        let rules = PlaceRules { spread: service.spread, ..self.rules_for(app, key, version, facts) };
+        Demand { resources, node_selector: app.selector(version, key.1), rules, ..demand }
     }
 
     pub(super) fn decision(

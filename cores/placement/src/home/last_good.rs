@@ -8,6 +8,7 @@ use std::ops::Bound;
 
 use codeco_protocol::extension::{Extension, numbers};
 use codeco_protocol::ids::{AppUid, ClusterName, ServiceName};
+use codeco_protocol::token::MandateId;
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{FailedRollout, LastGoodVersion, WorkloadSpec};
 
@@ -213,6 +214,22 @@ impl Home {
         }
         let facts = self.clusters.get(&held.cluster)?;
         app.last_good_for(key, &held.cluster).filter(|good| facts.suits(&good.service))
+    }
+
+    /// Returns the version for which a replica without an assignment asks a cluster, in place of the newest one. While
+    /// the newest may be tried after a decline, the bid is for that.
+    pub(super) fn stand_in_for_bid<'a>(
+        &self,
+        app: &'a App,
+        key: &Key,
+        cluster: &ClusterName,
+    ) -> Option<&'a LastGood> {
+        app.last_good.get(key.0.as_str())?;
+        let (newest, entry) = app.service(&key.0).zip(app.replicas.get(key))?;
+        let is_sure = entry.mandate.is_none() && (app.has_failed_version(newest) || app.is_updating(newest));
+        let next =
+            is_sure.then(|| HomeMandate::new(MandateId(entry.next_mandate.max(1)), cluster.clone()))?;
+        self.stand_in(app, key, &next)
     }
 
     fn may_start_newest(&self, app: &App, key: &Key, newest: &ServiceSpec, held: &HomeMandate) -> bool {

@@ -372,3 +372,20 @@ fn surplus_replica_that_is_being_updated_is_the_cover_of_last_resort() {
     fleet.apply(manifest(3, &placement(1)));
     assert!(is_recalled(&fleet, 1));
 }
+
+#[test]
+fn lost_replica_gets_the_last_good_version_although_the_failed_one_fits_nowhere() {
+    let rollout = "replicas: 3, rollout: {waves: [1], soak: 10s, progressDeadline: 20s}";
+    let mut fleet = Fleet::running(3, manifest(1, rollout));
+    fleet.run(12);
+    (0..3).for_each(|cluster| fleet.set_phase(cluster, 2, RunPhase::Starting));
+    fleet.apply(manifest(2, &format!("{rollout}, nodeSelector: {{unknown: label}}")));
+    fleet.run(40);
+    assert_eq!(fleet.rollout().phase, RolloutPhase::Stopped);
+    let name = fleet.clusters[2].name.clone();
+    fleet.disconnect(2);
+    fleet.call(|home, now, out| home.cluster_lost(now, &name, out));
+    fleet.run(10);
+    let held = fleet.app().replicas.values().filter_map(|entry| entry.mandate.as_ref());
+    assert_eq!(Vec::from_iter(held.map(HomeMandate::reported_generation)), [Some(2), Some(1), Some(1)]);
+}

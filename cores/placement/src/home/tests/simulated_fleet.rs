@@ -105,7 +105,10 @@ impl Fleet {
             M::BidRequest { request, demands, .. } => {
                 let bid =
                     |it: &Demand| BidLine { answer: Ok((1.0, node_for(&it.node_selector))), ..no_room(it) };
-                let lines = demands.iter().map(|it| if is_full { no_room(it) } else { bid(it) }).collect();
+                let is_refused =
+                    |it: &Demand| is_full || it.node_selector.iter().any(|(key, _)| key == "unknown");
+                let lines =
+                    demands.iter().map(|it| if is_refused(it) { no_room(it) } else { bid(it) }).collect();
                 Some(M::Bid { request, term, cluster: name, lines })
             }
             M::Offer { mandate, replica, spec, replace, node_selector, .. } => {
