@@ -36,6 +36,8 @@ pub(crate) enum Exemption {
     StoppedRollout,
     /// The copy must stop before it moves, and a broken replica uses up the disruption budget.
     NoBudgetLeft,
+    /// Another replica took or freed capacity just as the copy was told to stop first, within the disruption budget.
+    CapacityChanged,
 }
 
 impl Exemption {

@@ -5,8 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_placement::home::HomeNote;
+use codeco_placement::ledger::LedgerRecord;
 use codeco_protocol::api::RolloutPhase;
-use codeco_protocol::ids::{AppUid, ServiceName};
+use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 use codeco_protocol::workload::Workload;
 
 use crate::engine::exemption::Exemption;
@@ -19,6 +20,8 @@ use crate::places::{Place, Room, Scene, Spot, has_unjudged_demands};
 
 /// Time within which a drain has moved its copies, also those of an update that had to be found stuck first.
 const DRAINS_WITHIN: u64 = 25_000_000;
+/// Time from a decision to stop a copy until its node does so, without faults.
+const ORDER_TAKES: u64 = 100_000;
 
 /// A service whose replicas all served until it got a bad image.
 #[derive(Debug)]
@@ -29,6 +32,8 @@ pub(crate) struct BadVersion {
     lost_clusters: BTreeSet<usize>,
     /// The replicas that a cluster has given back. The new version may be their fix, so they try it out of turn.
     declined: BTreeSet<u32>,
+    /// The time and the node at which each replica has last taken or freed capacity.
+    capacity_changes: BTreeMap<ReplicaId, (u64, usize)>,
 }
 
 fn has_moved(scene: &impl Scene, copy: &Workload) -> bool {
@@ -43,12 +48,18 @@ impl BadVersion {
             drains_began: BTreeMap::new(),
             lost_clusters: BTreeSet::new(),
             declined: BTreeSet::new(),
+            capacity_changes: BTreeMap::new(),
         }
     }
 
     pub(super) fn observe(&mut self, scene: &impl Scene, seen: Observation<'_>) -> Result<(), Violation> {
         if let Observation::HomeNote(HomeNote::HandedBack(replica, ..)) = seen {
             self.declined.insert(replica.index);
+        }
+        if let Observation::LedgerRecord { host, record } = seen
+            && let LedgerRecord::Reserved { replica, .. } | LedgerRecord::Closed { replica, .. } = record
+        {
+            self.capacity_changes.insert(replica.clone(), (scene.now(), host));
         }
         match seen {
             Observation::Started { .. } => self.check_spread(scene),
@@ -136,7 +147,17 @@ impl BadVersion {
         let is_last =
             stopped.serves(replica) && self.copies(scene).filter(|(_, it)| it.serves(replica)).count() == 1;
         let is_lost = can_overlap && is_last && replica.index < service.replicas && is_broken(&service.spec);
-        check(!is_lost, Invariant::Contained, || format!("{replica} stops before its successor serves"))
+        let has_raced = self.capacity_changes.iter().any(|(other, (at, node))| {
+            other != replica
+                && scene.now() < at + ORDER_TAKES
+                && (*node == host || service.spread.per_zone.is_some())
+        });
+        check_unless(
+            Exemption::CapacityChanged.when(is_lost && has_raced),
+            !is_lost,
+            Invariant::Contained,
+            || format!("{replica} stops before its successor serves"),
+        )
     }
 
     /// Checks the event that calls a rollout complete.
