@@ -162,7 +162,15 @@ impl History {
                     self.specs.entry(*app).or_default().push((*generation, spec.clone()));
                 }
             }
-            HomeRecord::Deleting { app } => self.note_counts(*app, &[]),
+            HomeRecord::Deleting { app } => {
+                self.note_counts(*app, &[]);
+                // A replica with `each` has no count, and may have been recalled before.
+                let of_app = self.assignments.iter_mut().filter(|(replica, _)| replica.app == *app);
+                let recalled = of_app
+                    .flat_map(|(_, it)| it.values_mut())
+                    .filter(|it| it.fates.contains(&Fate::Recalled));
+                recalled.for_each(|it| _ = it.fates.insert(Fate::Unwanted));
+            }
             HomeRecord::Mandated { replica, mandate, .. } => {
                 let assignment = self.assignment_mut(replica, *mandate);
                 // An adopter may use the number of an assignment that has ended without its knowledge.
