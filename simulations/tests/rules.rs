@@ -230,7 +230,7 @@ fn replica_leaves_its_data_unless_that_holds_its_cluster() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn replica_never_reaches_its_claim_unless_declining_clusters_rank_last() {
-    assert_manifests_need(Rule::DecliningClusterRanksLast, Invariant::Converges, 1_168);
+    assert_manifests_need(Rule::DecliningClusterRanksLast, Invariant::Converges, 15);
 }
 
 #[test]
