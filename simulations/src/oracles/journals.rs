@@ -84,7 +84,7 @@ pub(crate) fn check_home(
     Ok(snapshot)
 }
 
-/// What each member has told others, and must still know after a restart.
+/// The statements that each member has sent, and must still know after a restart.
 #[derive(Debug, Default)]
 pub(crate) struct Durable {
     /// The copies for which a node has sent `Committed`, and not journalled `Closed` since.
