@@ -199,8 +199,13 @@ impl Home {
         }
         let others = app.mandates_of(&service.name).filter(|(key, _)| *key != own);
         for (key, held) in others.filter(|(_, held)| held.cluster != *here) {
+            let awaits_data = held.waits_for.as_ref().is_some_and(|wait| wait.awaits_data);
             // Replicas whose data is in a zone that cannot take them all would otherwise wait for each other.
-            if key > own && held.waits_for.as_ref().is_some_and(|wait| wait.awaits_data) {
+            if awaits_data && key > own {
+                continue;
+            }
+            // An update that fits nowhere has no copy, and must respect the limit once it is placed.
+            if !awaits_data && held.rolling.is_some() && held.is_stuck_in(RunPhase::Waiting, &service.spec) {
                 continue;
             }
             // The job of an earlier version runs nothing, and its update may wait for the replica that it would keep out.

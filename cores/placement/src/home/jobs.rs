@@ -21,9 +21,10 @@ use super::{
 use crate::lead::stuck_after;
 use crate::rules::Rule;
 
-/// The first and the latest of the consecutive reports that a copy is starting.
+/// The first and the latest of the consecutive reports that a copy is waiting, or that it is starting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct UnreadySpell {
+    phase: RunPhase,
     first: BootTime,
     last: BootTime,
 }
@@ -31,8 +32,9 @@ pub(super) struct UnreadySpell {
 impl HomeMandate {
     /// Notes the phase that the lead reports.
     pub(super) fn set_phase(&mut self, now: BootTime, phase: RunPhase) {
-        let first = self.unready.map_or(now, |spell| spell.first);
-        self.unready = (phase == RunPhase::Starting).then_some(UnreadySpell { first, last: now });
+        let first = self.unready.filter(|spell| spell.phase == phase).map_or(now, |spell| spell.first);
+        let is_unready = matches!(phase, RunPhase::Waiting | RunPhase::Starting);
+        self.unready = is_unready.then_some(UnreadySpell { phase, first, last: now });
         let first_report = self.phase.is_none().then_some(now);
         self.unstarted_since = first_report.or(self.unstarted_since).filter(|_| phase == RunPhase::Waiting);
         self.phase = Some(phase);
@@ -40,7 +42,11 @@ impl HomeMandate {
 
     /// Returns `true` if the copy has been starting for so long that it may never get further.
     pub(super) fn is_stuck(&self, spec: &WorkloadSpec) -> bool {
-        self.unready.is_some_and(|spell| spell.last.since(spell.first) >= stuck_after(spec))
+        self.is_stuck_in(RunPhase::Starting, spec)
+    }
+
+    pub(super) fn is_stuck_in(&self, phase: RunPhase, spec: &WorkloadSpec) -> bool {
+        self.unready.is_some_and(|it| it.phase == phase && it.last.since(it.first) >= stuck_after(spec))
     }
 
     /// Returns `true` if the copy has failed or is stuck.

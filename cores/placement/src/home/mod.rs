@@ -173,7 +173,7 @@ pub struct HomeMandate {
     /// The latest rollback that the lead has confirmed.
     confirmed_rollback: Option<Rollback>,
     in_place: in_place::Delivery,
-    /// The time for which the copy has been starting, which tells a job that is stuck from one at work.
+    /// The time for which the copy has been unready, which tells a job that is stuck from one at work.
     unready: Option<jobs::UnreadySpell>,
     readiness: waves::ReadinessHistory,
     /// The time of the first report, while all reports say that the copy waits to start.

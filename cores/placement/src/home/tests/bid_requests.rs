@@ -111,3 +111,25 @@ fn finished_job_of_an_earlier_version_takes_no_place_in_its_zone() {
     };
     assert_eq!(fixture.advance(Micros::from_secs(11)).into_iter().find_map(counted), Some(vec![]));
 }
+
+#[test]
+fn replica_whose_update_fits_nowhere_gives_up_its_place_in_its_zone() {
+    for (is_picked, seconds, expected) in [(true, 1, 1), (true, 10, 0), (false, 10, 1)] {
+        let mut fixture = Fixture::new();
+        let zones = vec![("n".parse().unwrap(), "hall".to_owned())];
+        describe_clusters(&mut fixture, |facts| facts.traits.zones = zones.clone());
+        let mut spec = app(2, 100);
+        spec.services[0].spread.per_zone = Some(2);
+        place_where(&mut fixture, spec, |lead, replica| (lead == EAST) == (replica.index == 0));
+        let held = fixture.home.replica_mut(&replica(0)).unwrap().mandate.as_mut().unwrap();
+        held.rolling = is_picked.then_some(Pick { generation: 1, stop_first: true });
+        held.set_phase(BootTime(0), RunPhase::Waiting);
+        held.set_phase(BootTime(0) + Micros::from_secs(seconds), RunPhase::Waiting);
+        let counted = |(_, message): (MemberId, M)| match message.into_parts().0 {
+            M::Offer { replica, rules, .. } if replica.index == 1 => Some(rules.zones_elsewhere.len()),
+            _ => None,
+        };
+        let zones = fixture.advance(Micros::from_secs(11)).into_iter().find_map(counted);
+        assert_eq!(zones, Some(expected), "picked: {is_picked}, {seconds} s");
+    }
+}
