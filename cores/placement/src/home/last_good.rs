@@ -157,12 +157,11 @@ impl App {
         (failure.generation == service.spec.generation).then_some(failure)
     }
 
-    /// Returns `true` while a replica is being updated to the newest version, and nothing holds that up.
-    fn is_updating(&self, service: &ServiceSpec) -> bool {
-        self.mandates_of(&service.name).any(|(_, held)| {
-            held.rolling.is_some_and(|pick| pick.generation == service.spec.generation)
-                && held.waits_for.is_none()
-        })
+    /// Returns `true` if the newest version may be the fix for whatever made `cluster` decline an earlier one.
+    pub(super) fn may_be_fixed(&self, key: &Key, cluster: &ClusterName) -> bool {
+        let Some((newest, entry)) = self.service(&key.0).zip(self.replicas.get(key)) else { return false };
+        entry.declined.get(cluster).is_some_and(|it| it.generation < Some(newest.spec.generation))
+            && !self.has_failed_version(newest)
     }
 
     /// Returns the last good version, if a replica could run it in `cluster` in place of the newest one.
@@ -174,17 +173,11 @@ impl App {
             Some(_) => newest.spec.local_data().is_some(),
             None => self.data_of(key).is_some_and(|(with_data, _)| with_data == cluster),
         };
-        // The change may be the fix for whatever keeps the earlier version from starting.
-        let may_be_fixed =
-            entry.declined.get(cluster).is_some_and(|it| it.generation < Some(newest.spec.generation))
-                && !self.has_failed_version(newest)
-                && !self.is_updating(newest);
         let is_usable = good.can_stand_in_for(newest)
             && !self.is_up_to_date_in(newest, cluster, good.service.spec.generation)
             && (newest.spec.each().is_none() || good.has_places_of(newest))
             && !may_find_data
-            && !entry.is_idle_spare()
-            && !may_be_fixed;
+            && !entry.is_idle_spare();
         is_usable.then_some(good)
     }
 }
@@ -212,6 +205,9 @@ impl Home {
         if !is_due || !app.wants(&key.0, key.1) {
             return None;
         }
+        if app.may_be_fixed(key, &held.cluster) && !self.is_updating(app, newest) {
+            return None;
+        }
         let facts = self.clusters.get(&held.cluster)?;
         app.last_good_for(key, &held.cluster).filter(|good| facts.suits(&good.service))
     }
@@ -226,10 +222,20 @@ impl Home {
     ) -> Option<&'a LastGood> {
         app.last_good.get(key.0.as_str())?;
         let (newest, entry) = app.service(&key.0).zip(app.replicas.get(key))?;
-        let is_sure = entry.mandate.is_none() && (app.has_failed_version(newest) || app.is_updating(newest));
+        let is_sure =
+            entry.mandate.is_none() && (app.has_failed_version(newest) || self.is_updating(app, newest));
         let next =
             is_sure.then(|| HomeMandate::new(MandateId(entry.next_mandate.max(1)), cluster.clone()))?;
         self.stand_in(app, key, &next)
+    }
+
+    /// Returns `true` while a replica is being updated to the newest version, and nothing holds that up.
+    fn is_updating(&self, app: &App, service: &ServiceSpec) -> bool {
+        app.mandates_of(&service.name).any(|(key, held)| {
+            let Some(pick) = held.rolling else { return false };
+            let awaits_budget = !pick.stop_first && self.is_misplaced(app, key, held);
+            pick.generation == service.spec.generation && held.waits_for.is_none() && !awaits_budget
+        })
     }
 
     fn may_start_newest(&self, app: &App, key: &Key, newest: &ServiceSpec, held: &HomeMandate) -> bool {

@@ -389,3 +389,19 @@ fn lost_replica_gets_the_last_good_version_although_the_failed_one_fits_nowhere(
     let held = fleet.app().replicas.values().filter_map(|entry| entry.mandate.as_ref());
     assert_eq!(Vec::from_iter(held.map(HomeMandate::reported_generation)), [Some(2), Some(1), Some(1)]);
 }
+
+#[test]
+fn update_that_must_move_does_not_keep_the_new_version_from_the_replica_that_uses_up_its_budget() {
+    let mut fleet = Fleet::running(2, manifest(1, "replicas: 2, spread: {maxPerCluster: 1}"));
+    fleet.run(12);
+    assert_eq!([0, 1].map(|index| fleet.assignment_of(index)), [Some((0, 1)), Some((1, 1))]);
+    fleet.full = vec![0, 1];
+    fleet.decline(1, 1);
+    fleet.set_label(1, "tier", "edge");
+    fleet.apply(manifest(2, "replicas: 2, clusterSelector: {tier: edge}"));
+    assert_eq!(fleet.waits(), [(0, RolloutWait::Successor)]);
+    fleet.full = vec![0];
+    fleet.set_phase(1, 2, RunPhase::Starting);
+    fleet.run(40);
+    assert_eq!([0, 1].map(|index| fleet.assignment_of(index)), [Some((0, 1)), Some((1, 2))]);
+}

@@ -176,7 +176,7 @@ impl App {
         let Some(pin) = entry.pin.as_ref().filter(|_| is_uninstalled(entry) && !entry.is_idle_spare()) else {
             return false;
         };
-        if self.last_good_for(key, &pin.cluster).is_some() {
+        if self.last_good_for(key, &pin.cluster).is_some() && !self.may_be_fixed(key, &pin.cluster) {
             return false;
         }
         if self.waves.generation != self.generation {
