@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_placement::election::elector::Elector;
 use codeco_placement::home::{AppSpec, HomeNote, HomeRecord, ServiceSpec};
-use codeco_placement::lead::{Lead, LeadNote, LeadRecord, Mandate, SourceMove};
+use codeco_placement::lead::{LeadNote, LeadRecord, SourceMove};
 use codeco_placement::ledger::{LedgerConfig, LedgerRecord, Maintenance};
 use codeco_placement::rules::attempt::Stage;
 use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{MandateId, Token};
-use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{PartitionPolicy, Workload, WorkloadSpec};
 
 use crate::engine::runtime::Process;
@@ -87,12 +86,6 @@ pub(crate) struct History {
     last_start: Option<(ReplicaId, u64)>,
 }
 
-/// Returns `true` if a leader has not heard from the home of a `fence` replica for its `lostAfter`.
-pub(super) fn lacks_home(lead: &Lead, mandate: &Mandate, clock: BootTime) -> bool {
-    let has_expired = |limit| lead.last_home_contact(mandate.home.owner).is_none_or(|at| at + limit <= clock);
-    mandate.spec.partition == PartitionPolicy::Fence && mandate.spec.lost_after.is_some_and(has_expired)
-}
-
 fn note_drain(until: &mut BTreeMap<usize, u64>, key: usize, is_drained: bool, now: u64) {
     if is_drained {
         until.insert(key, u64::MAX);
@@ -113,10 +106,8 @@ impl History {
                 let Some(lead) = scene.elector(host).and_then(Elector::elected_lead) else { return };
                 for (replica, mandate) in lead.mandates() {
                     // The order may be held back until after the home has answered.
-                    if let Stage::Closing(copy) = mandate.stage
-                        && lacks_home(lead, mandate, scene.clock(host))
-                    {
-                        self.note_cause(replica, copy.token, StopCause::HomeUnreachable);
+                    if matches!(mandate.stage, Stage::Closing(_)) && self.lacks_home(scene, host, replica) {
+                        self.note_cause_for_all(replica, StopCause::HomeUnreachable);
                     }
                 }
             }
@@ -239,15 +230,25 @@ impl History {
             LeadNote::NodeSilent(name) | LeadNote::NodeLost(name) => {
                 self.note_given_up(scene, host, |config| config.name == *name);
             }
-            LeadNote::HomeLost(replica) | LeadNote::AwaitsHome(replica) => {
-                self.note_cause_for_all(replica, StopCause::HomeUnreachable);
-            }
+            LeadNote::AwaitsHome(replica) => self.note_cause_for_all(replica, StopCause::HomeUnreachable),
             LeadNote::StoppedForSource(replica, _, token, _)
             | LeadNote::FollowsSource(replica, SourceMove { token, .. }) => {
                 self.note_cause(replica, *token, StopCause::SourceLost);
             }
             _ => {}
         }
+    }
+
+    /// Returns `true` if a leader has had no answer from the home of a `fence` replica for its `lostAfter`.
+    pub(super) fn lacks_home(&self, scene: &impl Scene, leader: usize, replica: &ReplicaId) -> bool {
+        let Some((it, mandate)) = scene.elector(leader).zip(scene.mandate_on(leader, replica)) else {
+            return false;
+        };
+        let answered = it.lead().last_home_contact(mandate.home.owner);
+        let specs = self.processes(scene, replica).map(|(_, it)| &it.workload.spec).chain([&mandate.spec]);
+        let mut limits =
+            specs.filter(|it| it.partition == PartitionPolicy::Fence).filter_map(|it| it.lost_after);
+        limits.any(|limit| answered.is_none_or(|at| at + limit <= scene.clock(leader)))
     }
 
     fn note_given_up(&mut self, scene: &impl Scene, leader: usize, is_meant: impl Fn(&LedgerConfig) -> bool) {

@@ -11,7 +11,6 @@ use codeco_protocol::workload::Workload;
 use crate::engine::exemption::Exemption;
 use crate::engine::invariant::{Invariant, Violation, check, check_unless};
 use crate::generator::is_broken;
-use crate::oracles::history::lacks_home;
 use crate::oracles::{Evidence, Fate, Observation, StopCause};
 use crate::places::{Room, Scene};
 
@@ -93,10 +92,7 @@ fn check_order(
         || is_abandoned
         || history.was_node_drained(host, copy)
         || causes.into_iter().any(|cause| history.has_cause(replica, token, cause))
-        || scene
-            .elector(leader)
-            .zip(mandate)
-            .is_some_and(|(it, m)| lacks_home(it.lead(), m, scene.clock(leader)))
+        || history.lacks_home(scene, leader, replica)
         || scene.is_parked_copy(replica, token)
         || mandate.is_some_and(Mandate::is_parked);
     let exemption = Exemption::TwoHomes.when(scene.draws_manifests()).and(ownership.exemption(replica));
