@@ -345,10 +345,10 @@ impl Home {
         for app in completed {
             let Some(context) = self.apps.get(&app).map(|a| a.spec.context.clone()) else { continue };
             let retired = self.apps.get(&app).is_some_and(|app| app.retired);
-            if !retired {
-                self.drop_backups(now, app, out);
-            }
+            let drops = if retired { Vec::new() } else { self.drop_backups(now, app) };
+            // A standby takes no backup after a drop, so the deletion must not be left unfinished by a crash.
             self.record(HomeRecord::Removed { app }, out);
+            out.extend(drops);
             if !retired {
                 out.push(HomeOutput::Note(HomeNote::Removed(app, context.namespace, context.name)));
             }

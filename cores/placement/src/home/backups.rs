@@ -298,9 +298,10 @@ impl Home {
         has_room && App::from_backup(app, records).is_some()
     }
 
-    /// Asks the keepers of a removed application to drop their backups.
-    pub(super) fn drop_backups(&mut self, now: BootTime, app: AppUid, out: &mut Vec<HomeOutput>) {
-        let Some(removed) = self.apps.get(&app) else { return };
+    /// Returns the messages that ask the standbys of an application to drop their backups, and arranges to repeat them.
+    pub(super) fn drop_backups(&mut self, now: BootTime, app: AppUid) -> Vec<HomeOutput> {
+        let mut out = Vec::new();
+        let Some(removed) = self.apps.get(&app) else { return out };
         let epoch = removed.epoch;
         for to in removed.backup.acked.keys().chain(removed.backup_recipients.iter()).collect::<BTreeSet<_>>()
         {
@@ -309,6 +310,7 @@ impl Home {
                 self.pending_backup_deletions.insert((app, *to), (epoch, now + DROP_RESEND));
             }
         }
+        out
     }
 
     /// Resends `DropBackup` to the reachable keepers that have not confirmed it.

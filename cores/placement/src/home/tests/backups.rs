@@ -115,3 +115,18 @@ fn standby_that_confirms_a_dropped_backup_does_not_count_as_having_one() {
     fixture.acknowledge(u64::MAX);
     assert_eq!(fixture.keepers(), 0);
 }
+
+/// A standby takes no backup again after a drop, so a home that crashed in between could never finish the deletion.
+#[test]
+fn removal_is_journalled_before_a_standby_is_told_to_drop_its_backup() {
+    let mut fixture = Fixture::new();
+    fixture.feed(HomeInput::Keepers(vec![KEEPER]));
+    let revision = sent_revision(&fixture.apply(app(0, 100)));
+    fixture.acknowledge(revision);
+    let (context, mut out) = (app(0, 100).context, vec![]);
+    fixture.home.delete(fixture.now, &context.namespace, &context.name, &mut out).unwrap();
+    let removed = out.iter().position(|it| matches!(it, HomeOutput::Journal(HomeRecord::Removed { .. })));
+    let dropped =
+        out.iter().position(|it| matches!(it, HomeOutput::Send { message: M::DropBackup { .. }, .. }));
+    assert!(removed.unwrap() < dropped.unwrap(), "{out:?}");
+}
