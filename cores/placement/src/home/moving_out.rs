@@ -31,6 +31,19 @@ impl Home {
 
     /// Returns `true` if a replica gets its mandate in another cluster before the present one is recalled.
     pub(super) fn may_start_successor_first(&self, app: &App, key: &(ServiceName, u32)) -> bool {
+        // At most two copies run.
+        self.can_overlap_move(app, key) && app.replicas.get(key).is_some_and(|entry| entry.lost.is_empty())
+    }
+
+    /// Returns `true` if a replica can move without a gap as soon as an earlier copy has stopped.
+    fn awaits_earlier_copy(&self, app: &App, key: &(ServiceName, u32)) -> bool {
+        let is_stopping = |held: &HomeMandate| held.recalling && self.is_reachable(&held.cluster);
+        app.replicas.get(key).is_some_and(|it| !it.lost.is_empty() && it.lost.iter().all(is_stopping))
+            && self.can_overlap_move(app, key)
+    }
+
+    /// Returns `true` if the copy in a drained cluster may run beside its successor.
+    fn can_overlap_move(&self, app: &App, key: &(ServiceName, u32)) -> bool {
         let Some((service, entry)) = app.service(&key.0).zip(app.replicas.get(key)) else { return false };
         let Some(held) = &entry.mandate else { return false };
         let runs_last_good = || {
@@ -46,8 +59,6 @@ impl Home {
             && (app.running_generation(service, held) >= Some(service.spec.generation) || runs_last_good())
             && !held.follows_source()
             && !self.may_need_exclusive_source(service)
-            // At most two copies run.
-            && entry.lost.is_empty()
             && Rule::SuccessorPrecedesRecall.is_enabled()
     }
 
@@ -88,6 +99,7 @@ impl Home {
                     || self.tied_cluster(app, key) == Some(&held.cluster)
             }) && !held.recalling
                 && !lets_run_end
+                && !self.awaits_earlier_copy(app, key)
                 && (self.must_migrate(held) || self.is_misplaced(app, key, held))
         })
     }

@@ -39,3 +39,23 @@ fn old_copy_that_serves_during_an_update_outlasts_the_start_of_the_successor() {
     assert!(offers(&drain_to_the_west(&mut fixture)).contains(&(WEST, term(1, WEST), MandateId(2))));
     assert_eq!(fixture.recalls_after(Micros::from_secs(1)), []);
 }
+
+#[test]
+fn second_drain_waits_for_the_copy_that_the_first_is_stopping() {
+    let mut fixture = in_the_east(PartitionPolicy::Autonomous, KeepOriginal);
+    drain_to_the_west(&mut fixture);
+    fixture.report_ready(EAST, 1, 1);
+    fixture.recalls_after(Micros::from_secs(1));
+    fixture.report_ready(WEST, 2, 1);
+    assert_eq!(fixture.recalls_after(Micros::from_secs(1)), [(EAST, MandateId(1))]);
+    fixture.terms.insert(NORTH, 1);
+    fixture.feed_clusters();
+    let mut out = vec![];
+    fixture.home.drain_cluster(fixture.now, &cluster(WEST), true, &mut out);
+    let asked = [fixture.carry_out(out), fixture.advance(Micros::from_millis(100))].concat();
+    fixture.answer_bids(&asked, NORTH);
+    assert!(!fixture.recalls_after(Micros::from_secs(1)).contains(&(WEST, MandateId(2))));
+
+    let asked = [fixture.return_mandate(EAST, 0), fixture.advance(Micros(0))].concat();
+    assert!(offers(&fixture.answer_bids(&asked, NORTH)).contains(&(NORTH, term(1, NORTH), MandateId(3))));
+}
