@@ -13,7 +13,6 @@ use codeco_protocol::extension::Extensions;
 use codeco_protocol::growth::MayGrow;
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{BidLine, ControlMessage, Demand, FilterReason};
-use codeco_protocol::token::MandateId;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
@@ -362,6 +361,7 @@ impl Home {
         let retry_max = self.stretched(RETRY_MAX);
         let starts_successor_first = self.may_start_successor_first(app, key);
         let moves_for_update = self.update_that_moves(app, key);
+        let mandate = app.next_mandate_id(key);
         // Only the kinds of reasons are compared, so that changing ages and amounts cause no new event.
         let mut kinds = feasibility::reason_kinds(&reasons);
         let with_needs = app.service(&key.0).filter(|service| service.has_needs());
@@ -431,8 +431,6 @@ impl Home {
         entry.reported_waiting = None;
         entry.retry_delay = Micros(0);
         out.extend(decided);
-        // Mandate ids start at 1.
-        let mandate = MandateId(entry.next_mandate.max(1));
         entry.end_source_move();
         if let Some(old) = current_mandate {
             entry.moves_for_update = moves_for_update;

@@ -106,6 +106,19 @@ impl App {
         }
     }
 
+    /// Returns the id of a replica's next assignment. A source that lost its index in a change of `each` starts above
+    /// all such indices, so that its fencing token does not fall.
+    pub(super) fn next_mandate_id(&self, key: &Key) -> MandateId {
+        let next = match self.replicas.get(key) {
+            Some(entry) if entry.next_mandate == 0 && entry.source.is_some() => {
+                let untied = self.entries(&key.0).filter(|(_, other)| other.source.is_none());
+                untied.map(|(_, other)| other.next_mandate).max()
+            }
+            entry => entry.map(|entry| entry.next_mandate),
+        };
+        MandateId(next.unwrap_or(0).max(1))
+    }
+
     pub(super) fn has_source_ties(&self) -> bool {
         self.replicas.values().any(|entry| entry.source.is_some())
     }

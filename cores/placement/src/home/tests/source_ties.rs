@@ -530,3 +530,18 @@ fn sources_beyond_the_limit_of_a_service_are_not_blamed_on_the_quota() {
     assert!(limit.to_string().contains(&SOURCE_REPLICAS_MAX.to_string()), "{limit}");
     assert!(limit.remedy().contains("clusterSelector"), "{}", limit.remedy());
 }
+
+#[test]
+fn token_of_a_source_rises_although_a_change_of_each_took_its_index() {
+    let assignment = |sites: &Sites| {
+        let entry = sites.app().replicas.values().find(|entry| entry.active_tie().is_some()).unwrap();
+        entry.mandate.as_ref().unwrap().id
+    };
+    let mut sites = serving(&[(EAST, "a")]);
+    let before = assignment(&sites);
+    for spec in [reader(1), per_source()] {
+        sites.apply(spec);
+        sites.run(5);
+    }
+    assert!(assignment(&sites) > before);
+}
