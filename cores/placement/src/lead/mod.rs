@@ -514,7 +514,6 @@ impl Lead {
         self.prune_history(out);
         self.record_lease(now, out);
         if self.ready {
-            self.journal_unfenced(out);
             self.forget_deleted_nodes(now, out);
             self.advance_schedules(now, out);
             self.settle_unleased(out);
@@ -533,6 +532,7 @@ impl Lead {
         if self.ready {
             self.report_held_by_brake(now, out);
             self.place_all(now, out);
+            self.journal_unfenced(out);
             self.close_outgoing(now, out);
             self.report_changes(now, out);
         } else if self.awaits_only_leases() {

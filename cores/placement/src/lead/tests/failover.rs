@@ -1,6 +1,9 @@
 //! Tests of the time after which a silent node's replicas are placed again, and of changes to leases and
 //! partition policies. `N1` is the silent node.
 
+use codeco_protocol::extension::Extensions;
+use codeco_protocol::messages::Rollback;
+
 use super::steps::*;
 use super::*;
 use crate::presence::{Presence, REST_INTERVAL, Seen};
@@ -161,4 +164,23 @@ fn copy_of_a_returning_node_stays_beside_an_unready_successor_only_if_it_may_ser
         assert_eq!(!is_revoked, stays, "{generation} {run:?}");
         assert!(sent.iter().all(|(_, order)| harness.lead.is_order_current(harness.now, order)));
     }
+}
+
+#[test]
+fn copy_that_a_rollback_returns_to_is_noted_as_unfenced_in_the_same_step() {
+    let mut harness = with_long_lease(autonomous(1), autonomous(1));
+    let token = harness.stage().placement().unwrap().token;
+    let order = ReportOrder::default();
+    harness.receive(N1, M::Status { replica: replica(), token, run: RunPhase::Ready, order });
+    offer_spec(&mut harness, autonomous(2), ReplacePolicy::Overlap);
+    assert!(matches!(harness.stage(), Stage::Reserving(_)));
+    // Without room for another copy, the leader keeps the one that it was replacing.
+    harness.request_lease(N1, 0, vec![HeldBrief { run: RunPhase::Ready, ..brief(token) }]);
+    harness.request_lease(N2, 0, vec![]);
+    let rollback = Extensions::of(&Rollback { restored: 1, newest: 3 });
+    let offer = offer_of(&harness, autonomous(3), ReplacePolicy::Overlap).with_fields(rollback);
+    harness.receive(HOME, offer.clone());
+    let journal = harness.journal.clone();
+    harness.receive(HOME, offer);
+    assert_eq!(harness.journal, journal);
 }
