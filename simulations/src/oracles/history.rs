@@ -42,6 +42,7 @@ pub(crate) enum Fate {
 #[derive(Debug, Default)]
 pub(super) struct Assignment {
     home: usize,
+    written_off_by: usize,
     pub(super) fates: BTreeSet<Fate>,
     /// The highest generation to which the home has permitted an update.
     permitted_generation: u64,
@@ -195,10 +196,15 @@ impl History {
                 self.note_fates(replica, *mandate, &[Fate::Lost, Fate::Unwanted, fate]);
             }
             HomeRecord::WrittenOff { replica, mandate, .. } => {
+                self.assignment_mut(replica, *mandate).written_off_by = home;
                 self.note_fates(replica, *mandate, &[Fate::WrittenOff, Fate::Recalled]);
             }
             HomeRecord::HandedBack { replica, mandate } => {
-                self.assignment_mut(replica, *mandate).fates.remove(&Fate::WrittenOff);
+                // Two homes may each have given this number, and only one of them got its assignment back.
+                let assignment = self.assignment_mut(replica, *mandate);
+                if assignment.home != home || assignment.written_off_by == home {
+                    assignment.fates.remove(&Fate::WrittenOff);
+                }
                 self.note_fates(replica, *mandate, &[Fate::Returned, Fate::Unwanted]);
             }
             HomeRecord::ClusterDrained { cluster, drained } => {
