@@ -4,8 +4,8 @@
 //! another cluster: neither in a drain, nor for a changed selector, nor for cleaner electricity. Once the cluster is
 //! lost or has given the replica back, it may go elsewhere, with an event.
 //!
-//! A home that has restarted takes the cluster of the latest mandate. Only the recall of a replica with data is journalled,
-//! because it would otherwise look like a replica that its cluster has given back.
+//! A home that has restarted takes the cluster of the latest mandate. The data is journalled only when an assignment ends
+//! without releasing it, because that would otherwise look like a replica that its cluster has given up.
 
 use std::collections::BTreeSet;
 
@@ -88,6 +88,10 @@ impl HomeReplica {
             DataCluster::Nowhere => None,
             DataCluster::In(cluster) | DataCluster::Left(cluster) => Some(cluster),
         }
+    }
+
+    pub(super) fn has_data_in(&self, cluster: &ClusterName) -> bool {
+        matches!(&self.data, DataCluster::In(it) if it == cluster)
     }
 
     /// Forgets the data of a copy that has lost against the present one, which may have data of its own.
@@ -271,7 +275,7 @@ impl Home {
         (data.policy == DataPolicy::Stay && (has_mandate_there || has_served_there)).then_some(cluster)
     }
 
-    /// Journals that a replica has data in its cluster, before its assignment is recalled.
+    /// Journals that a replica has data in its cluster, before its assignment is recalled or taken back.
     pub(super) fn before_recall(
         &mut self,
         replica: &ReplicaId,
@@ -288,7 +292,7 @@ impl Home {
         let service = app.and_then(|app| app.service(&replica.service));
         let may_have_data =
             entry.data == DataCluster::Unknown && service.is_some_and(ServiceSpec::stays_with_data);
-        if may_have_data || entry.data == DataCluster::In(held.cluster.clone()) {
+        if may_have_data || entry.has_data_in(&held.cluster) {
             let extension = Extension::of(&RecalledWithData { mandate: mandate.0 });
             let change =
                 ExtensionChange::Set { key: format!("{}/{}", replica.service, replica.index), extension };

@@ -450,11 +450,13 @@ impl Home {
         // A leader that gives no reason may have obeyed another home's recall.
         let may_be_recalled =
             declined.is_none() && self.app(replica.app).is_some_and(super::App::may_have_other_home);
-        if may_be_recalled && !recalled {
-            self.before_recall(replica, mandate, out);
-        }
         let overlooks_data =
             may_be_recalled || self.app(replica.app).is_some_and(|app| app.overlooks_data(replica, mandate));
+        let keeps_data = (overlooks_data || !was_accepted)
+            && self.replica_mut(replica).is_some_and(|entry| entry.has_data_in(cluster));
+        if (may_be_recalled || keeps_data) && !recalled {
+            self.before_recall(replica, mandate, out);
+        }
         self.owe_missed_orders(replica, mandate);
         self.record_checkpoint(replica, mandate, checkpoint, out);
         self.take_back(replica, mandate, out);

@@ -379,3 +379,30 @@ fn restarted_home_remembers_that_the_version_before_a_change_had_volumes() {
     fixture.apply(changed);
     assert_eq!(fixture.home.app(AppUid(1)).unwrap().data_since[&replica(0).service], 1);
 }
+
+#[test]
+fn restarted_home_knows_the_data_of_a_replica_that_was_given_back_without_volumes() {
+    let mut fixture = Fixture::with_data(DataPolicy::Stay);
+    fixture.apply(app(1, 100));
+    fixture.return_mandate(EAST, 0);
+    fixture.apply(with_claim(1, DataPolicy::Stay));
+    let home = Fixture::from_journal(fixture.journal).home;
+    let tied = home.tied_cluster(home.app(AppUid(1)).unwrap(), &(replica(0).service, 0));
+    assert_eq!(tied, Some(&cluster(EAST)));
+}
+
+#[test]
+fn restarted_home_knows_the_data_of_a_replica_whose_new_assignment_was_refused() {
+    let mut fixture = Fixture::with_data(DataPolicy::Stay);
+    fixture.apply(with_claim(0, DataPolicy::Stay));
+    fixture.return_mandate(EAST, 0);
+    let asked = fixture.apply(with_claim(1, DataPolicy::Stay));
+    fixture.bid_for_a_while(asked);
+    let (epoch, reason) = (Epoch { number: 1, owner: HOME }, "its rules forbid this version".into());
+    let refusal =
+        M::Declined { term: term(1, EAST), epoch, mandate: MandateId(2), replica: replica(0), reason };
+    fixture.receive(EAST, refusal);
+    let home = Fixture::from_journal(fixture.journal).home;
+    let tied = home.tied_cluster(home.app(AppUid(1)).unwrap(), &(replica(0).service, 0));
+    assert_eq!(tied, Some(&cluster(EAST)));
+}
