@@ -355,7 +355,7 @@ impl History {
         self.last_start.as_ref()
     }
 
-    fn was_placed_by(&self, copy: &Workload, time: Option<u64>) -> bool {
+    pub(super) fn was_placed_by(&self, copy: &Workload, time: Option<u64>) -> bool {
         time.is_some() && self.copy(&copy.replica, copy.token).map(|it| it.placed_at) <= time
     }
 

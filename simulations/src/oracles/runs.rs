@@ -25,6 +25,7 @@ use crate::places::{Place, Scene, assignment_of};
 const HEARD_WITHIN_MS: u64 = 3_500;
 /// The longest period of a schedule that makes up within a simulation for a time that a wrong clock has skipped.
 const SHORT_PERIOD_MS: u64 = 10_000;
+const SEEMS_STUCK_AFTER: u64 = 10_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Knowledge {
@@ -367,8 +368,9 @@ impl Runs {
             || history.has_cause(replica, *token, StopCause::SourceLost);
         let is_resumed_late = history.has_started_again(replica, *token)
             && history.versions(replica).any(|it| it.generation > spec.generation);
+        let is_old = history.was_placed_by(copy, scene.now().checked_sub(SEEMS_STUCK_AFTER));
         let exemption = Exemption::SeemedUnready
-            .when((must_leave || is_resumed_late) && scene.setup().weather != Weather::Calm)
+            .when((must_leave || is_resumed_late) && is_old && scene.setup().weather != Weather::Calm)
             .or(ownership.exemption(replica));
         check_unless(exemption, has_reason, Invariant::RunsToItsEnd, || {
             format!("{replica} {token} is stopped on node {host}")
