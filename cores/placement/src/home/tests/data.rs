@@ -55,6 +55,11 @@ impl Fixture {
         texts.collect()
     }
 
+    fn data_cluster_after_restart(&self) -> Option<ClusterName> {
+        let home = Self::from_journal(self.journal.clone()).home;
+        home.tied_cluster(home.app(AppUid(1))?, &(replica(0).service, 0)).cloned()
+    }
+
     fn held(&self) -> Option<&HomeMandate> {
         self.home.app(AppUid(1))?.replicas.values().next()?.mandate.as_ref()
     }
@@ -170,6 +175,7 @@ fn cluster_that_refuses_a_new_assignment_keeps_the_replica_of_its_data() {
     let refusal =
         M::Declined { term: term(1, EAST), epoch, mandate: MandateId(2), replica: replica(0), reason };
     let asked = fixture.receive(EAST, refusal);
+    assert_eq!(fixture.data_cluster_after_restart(), Some(cluster(EAST)));
     fixture.bid_for_a_while(asked);
     assert_eq!((fixture.holder(0), fixture.data_events()), (EAST, vec![]));
 }
@@ -386,23 +392,5 @@ fn restarted_home_knows_the_data_of_a_replica_that_was_given_back_without_volume
     fixture.apply(app(1, 100));
     fixture.return_mandate(EAST, 0);
     fixture.apply(with_claim(1, DataPolicy::Stay));
-    let home = Fixture::from_journal(fixture.journal).home;
-    let tied = home.tied_cluster(home.app(AppUid(1)).unwrap(), &(replica(0).service, 0));
-    assert_eq!(tied, Some(&cluster(EAST)));
-}
-
-#[test]
-fn restarted_home_knows_the_data_of_a_replica_whose_new_assignment_was_refused() {
-    let mut fixture = Fixture::with_data(DataPolicy::Stay);
-    fixture.apply(with_claim(0, DataPolicy::Stay));
-    fixture.return_mandate(EAST, 0);
-    let asked = fixture.apply(with_claim(1, DataPolicy::Stay));
-    fixture.bid_for_a_while(asked);
-    let (epoch, reason) = (Epoch { number: 1, owner: HOME }, "its rules forbid this version".into());
-    let refusal =
-        M::Declined { term: term(1, EAST), epoch, mandate: MandateId(2), replica: replica(0), reason };
-    fixture.receive(EAST, refusal);
-    let home = Fixture::from_journal(fixture.journal).home;
-    let tied = home.tied_cluster(home.app(AppUid(1)).unwrap(), &(replica(0).service, 0));
-    assert_eq!(tied, Some(&cluster(EAST)));
+    assert_eq!(fixture.data_cluster_after_restart(), Some(cluster(EAST)));
 }
