@@ -8,7 +8,6 @@ use std::ops::Bound;
 
 use codeco_protocol::extension::{Extension, numbers};
 use codeco_protocol::ids::{AppUid, ClusterName, ServiceName};
-use codeco_protocol::token::MandateId;
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{FailedRollout, LastGoodVersion, WorkloadSpec};
 
@@ -224,8 +223,7 @@ impl Home {
         let (newest, entry) = app.service(&key.0).zip(app.replicas.get(key))?;
         let is_sure =
             entry.mandate.is_none() && (app.has_failed_version(newest) || self.is_updating(app, newest));
-        let next =
-            is_sure.then(|| HomeMandate::new(MandateId(entry.next_mandate.max(1)), cluster.clone()))?;
+        let next = is_sure.then(|| HomeMandate::new(app.next_mandate_id(key), cluster.clone()))?;
         self.stand_in(app, key, &next)
     }
 

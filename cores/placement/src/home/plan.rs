@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use codeco_protocol::ids::{ClusterName, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{BidLine, ControlMessage, FilterReason};
 use codeco_protocol::resources::Resources;
-use codeco_protocol::token::{Epoch, MandateId};
+use codeco_protocol::token::Epoch;
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
@@ -344,9 +344,10 @@ impl Home {
         };
         let node =
             bidding.line(&cluster, &replica).and_then(|l| l.answer.as_ref().ok()).map(|(_, n)| n.clone());
+        let id = app.next_mandate_id(key);
         if let Some(entry) = app.replicas.get_mut(key) {
             // Record the planned mandate so that later replicas take it into account, as in a real apply.
-            entry.mandate = Some(HomeMandate::new(MandateId(entry.next_mandate.max(1)), cluster.clone()));
+            entry.mandate = Some(HomeMandate::new(id, cluster.clone()));
         }
         let why = decision.cause.clone();
         let to = Some((cluster, node));
