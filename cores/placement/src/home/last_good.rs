@@ -4,6 +4,7 @@
 //!
 //! Bids and safety rules follow the newest specification, so the last good version stands in only if they suit both.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use codeco_protocol::extension::{Extension, numbers};
@@ -95,6 +96,13 @@ fn forget_records(app: &App, service: &str) -> impl Iterator<Item = HomeRecord> 
     failure.into_iter().chain([removal(app, service, numbers::LAST_GOOD_VERSION)])
 }
 
+/// Returns `true` if overrides leave the workload of each of `clusters` as it was before the service's generation.
+fn spares_all(service: &ServiceSpec, clusters: BTreeSet<&ClusterName>) -> bool {
+    let Some(overrides) = Overrides::of(&service.spec) else { return false };
+    let mut tracks = clusters.into_iter().map(|cluster| overrides.track(cluster.as_str()));
+    tracks.all(|track| track.is_some_and(|track| track.since < service.spec.generation))
+}
+
 /// Returns the records that must precede the specification `next`.
 pub(super) fn records_before(app: &App, next: &AppSpec) -> Vec<HomeRecord> {
     let uid = app.spec.context.uid;
@@ -125,7 +133,8 @@ pub(super) fn records_before(app: &App, next: &AppSpec) -> Vec<HomeRecord> {
                 }
                 None => app.inherited,
             });
-        if may_have_served && !is_kept && !is_restart && !present.spec.is_job() {
+        let has_rollout = !is_restart && !spares_all(changed, app.holders(&present.name));
+        if may_have_served && !is_kept && has_rollout && !present.spec.is_job() {
             records.extend(keep_record(uid, present));
         }
     }

@@ -336,6 +336,28 @@ fn loss_of_the_only_cluster_that_a_change_concerns_does_not_finish_its_rollout()
 }
 
 #[test]
+fn failover_to_a_spared_cluster_proves_nothing_about_a_version() {
+    let spared = "replicas: 2, overrides: [{clusters: [edge-0], containers: [{name: c, image: v1}]}]";
+    let mut fleet = with_bad_version(3, spared);
+    assert_eq!(fleet.versions(), [1, 2]);
+    for (lost, full) in [(1, vec![1, 2]), (0, vec![0, 1])] {
+        fleet.full = full;
+        fleet.disconnect(lost);
+        let name = fleet.clusters[lost].name.clone();
+        fleet.call(|home, now, out| home.cluster_lost(now, &name, out));
+        fleet.run(2);
+    }
+    // The lost clusters still have their assignments. Each replica's last one is in `edge-2`.
+    assert_eq!(fleet.versions(), [1, 2, 2, 1, 1]);
+}
+
+#[test]
+fn change_that_spares_every_replica_keeps_no_earlier_version() {
+    let spared = "replicas: 2, overrides: [{clusters: [edge-0], containers: [{name: c, image: v1}]}]";
+    assert_eq!(with_bad_version(1, spared).app().last_good_versions().count(), 0);
+}
+
+#[test]
 fn change_of_each_takes_replicas_from_a_cluster_only_in_its_wave() {
     let rollout = "rollout: {waves: [1, 100%], soak: 10s, progressDeadline: 15s}";
     for (phase, versions) in [(RunPhase::Starting, vec![1, 1, 2]), (RunPhase::Ready, vec![2, 2])] {

@@ -216,13 +216,14 @@ impl Home {
     /// Returns `true` if the newest generation serves somewhere, or no replica is wanted.
     fn has_serving_copy(&self, app: &App, service: &ServiceSpec) -> bool {
         // Scaling down to nothing, or to clusters whose overrides spare them, proves nothing about a version.
-        let is_interrupted =
-            app.last_good.contains_key(service.name.as_str()) && app.generation > service.spec.generation;
+        let has_last_good = app.last_good.contains_key(service.name.as_str());
+        let is_interrupted = has_last_good && app.generation > service.spec.generation;
         let sites = self.survey(app, service);
-        let has_work = sites.values().any(Survey::has_work) || app.has_unplaced_replica(service);
+        let needs_proof =
+            has_last_good || sites.values().any(Survey::has_work) || app.has_unplaced_replica(service);
         let is_proof = |(cluster, site): (&&ClusterName, &Survey)| {
             let is_spared = app.unchanged_since(service, cluster) < service.spec.generation;
-            site.serving > 0 && (site.is_changed || !is_interrupted) && !(is_spared && has_work)
+            site.serving > 0 && (site.is_changed || !is_interrupted) && !(is_spared && needs_proof)
         };
         sites.iter().any(is_proof) || (app.count_wanted(service) == 0 && !is_interrupted)
     }
