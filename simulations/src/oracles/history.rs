@@ -154,15 +154,7 @@ impl History {
                     self.specs.entry(*app).or_default().push((*generation, spec.clone()));
                 }
             }
-            HomeRecord::Deleting { app } => {
-                self.note_counts(*app, &[]);
-                // A replica with `each` has no count, and may have been recalled before.
-                let of_app = self.assignments.iter_mut().filter(|(replica, _)| replica.app == *app);
-                let recalled = of_app
-                    .flat_map(|(_, it)| it.values_mut())
-                    .filter(|it| it.fates.contains(&Fate::Recalled));
-                recalled.for_each(|it| _ = it.fates.insert(Fate::Unwanted));
-            }
+            HomeRecord::Deleting { app } => self.note_counts(*app, &[]),
             HomeRecord::Mandated { replica, mandate, .. } => {
                 let assignment = self.assignment_mut(replica, *mandate);
                 // An adopter may use the number of an assignment that has ended without its knowledge.
@@ -217,14 +209,16 @@ impl History {
 
     pub(crate) fn note_counts(&mut self, app: AppUid, services: &[ServiceSpec]) {
         let counts: BTreeMap<_, _> = services.iter().map(|it| (it.name.clone(), it.replicas_max())).collect();
-        for (service, before) in self.counts.remove(&app).unwrap_or_default() {
-            for index in counts.get(&service).copied().unwrap_or(0)..before {
-                let removed = self.assignments.get_mut(&ReplicaId { app, service: service.clone(), index });
-                for (_, assignment) in removed.into_iter().flatten() {
-                    if assignment.fates.contains(&Fate::Recalled) {
-                        assignment.fates.insert(Fate::Unwanted);
-                    }
-                }
+        let before = self.counts.remove(&app).unwrap_or_default();
+        // A replica with `each` has no count, and goes only with its service.
+        let is_removed = |it: &ReplicaId| {
+            let was_counted = before.get(&it.service).is_some_and(|count| it.index < *count);
+            counts.get(&it.service).is_none_or(|count| was_counted && it.index >= *count)
+        };
+        let removed = self.assignments.iter_mut().filter(|(it, _)| it.app == app && is_removed(it));
+        for assignment in removed.flat_map(|(_, it)| it.values_mut()) {
+            if assignment.fates.contains(&Fate::Recalled) {
+                assignment.fates.insert(Fate::Unwanted);
             }
         }
         self.counts.insert(app, counts);
