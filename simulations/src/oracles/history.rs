@@ -371,6 +371,10 @@ impl History {
         self.was_placed_by(copy, end.map(|end| end.saturating_add(MESSAGE_DELAY_MAX)))
     }
 
+    pub(crate) fn was_placed(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
+        self.copies.get(replica).is_some_and(|copies| copies.keys().any(|token| token.mandate == mandate))
+    }
+
     pub(super) fn was_drained(&self, scene: &impl Scene, host: usize, copy: &Workload) -> bool {
         let by_home = self.cluster_drained_until.get(scene.cluster_name(scene.cluster_of(host)));
         let end = by_home.and_then(|ends| ends.values().max());

@@ -58,7 +58,10 @@ impl World {
             HomeRecord::ClusterDrained { cluster, drained: false } => {
                 self.history.drained.remove(&(seat, cluster.clone()));
             }
-            HomeRecord::Mandated { replica, cluster, .. } => {
+            // An adopter also journals the earlier assignments that it learns of from leaders.
+            HomeRecord::Mandated { replica, mandate, cluster }
+                if !self.shared.oracles.history.was_placed(replica, *mandate) =>
+            {
                 check(!self.history.drained.contains(&(seat, cluster.clone())), Invariant::Drained, || {
                     format!("{replica} gets a mandate for {cluster}")
                 })?;
