@@ -265,6 +265,7 @@ impl<S: Scene> Judged<'_, S> {
                 if !service.spec.is_job()
                     && !scene.stays_drained(scene.cluster_of(host))
                     && process.serves(&process.workload.replica)
+                    && !scene.awaits_survivor(&process.workload.replica, process.workload.token.mandate)
                     && self.is_up_to_date(scene.cluster_of(host), &process.workload.spec) =>
             {
                 self.check_agreement(host, &process.workload)?;
