@@ -238,16 +238,20 @@ pub(crate) trait Scene {
     }
 
     fn place_of(&self, host: usize, workload: &Workload) -> Place {
-        let spot = match workload.spec.each() {
-            None => Spot::Index(workload.replica.index),
-            Some(Each::Source) => sources::spot_of(&workload.spec),
-            Some(Each::Cluster) if self.shares_clusters(workload.replica.app, &workload.replica.service) => {
-                Spot::Share(self.cluster_of(host), workload.replica.index)
+        self.place_on(host, &workload.replica, &workload.spec)
+    }
+
+    fn place_on(&self, host: usize, replica: &ReplicaId, spec: &WorkloadSpec) -> Place {
+        let spot = match spec.each() {
+            None => Spot::Index(replica.index),
+            Some(Each::Source) => sources::spot_of(spec),
+            Some(Each::Cluster) if self.shares_clusters(replica.app, &replica.service) => {
+                Spot::Share(self.cluster_of(host), replica.index)
             }
             Some(Each::Cluster) => Spot::Cluster(self.cluster_of(host)),
             Some(Each::Node) => Spot::Node(host),
         };
-        Place { app: workload.replica.app, service: workload.replica.service.clone(), spot }
+        Place { app: replica.app, service: replica.service.clone(), spot }
     }
 
     /// Returns the copies that have not ended, each with its node.

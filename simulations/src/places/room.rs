@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use codeco_placement::home::{App, ServiceSpec};
+use codeco_placement::lead::Lead;
 use codeco_placement::ledger::{Entry, Ledger, Maintenance};
 use codeco_protocol::api::{AdmitBy, Each};
 use codeco_protocol::demands::{Level, Priority, REGION_LABEL, ZONE_LABEL};
@@ -201,6 +202,16 @@ pub(crate) trait Room: Scene {
                 on_node += u32::from(other_host == host);
                 in_cluster += u32::from(self.cluster_of(other_host) == node.cluster);
                 in_zone += u32::from(zone_of(other_host) == zone_of(host));
+            }
+        }
+        // A replica that waits for its data keeps its share. It would exceed the limit when it starts again.
+        let leads = (0..self.cluster_count()).filter_map(|cluster| self.lead(cluster));
+        for (id, held) in leads.flat_map(Lead::mandates).filter(|(_, it)| it.stage.placement().is_none()) {
+            let Some(data_host) = held.data_node().and_then(|node| self.host_of(node.id)) else { continue };
+            let other = self.place_on(data_host, id, &held.spec);
+            if other != *place && other.app == place.app && other.service == place.service {
+                in_cluster += u32::from(self.cluster_of(data_host) == node.cluster);
+                in_zone += u32::from(zone_of(data_host) == zone_of(host));
             }
         }
         // A job that has ended keeps its share of a cluster, although it has no copy.
