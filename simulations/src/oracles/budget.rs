@@ -139,6 +139,7 @@ impl Budget {
             && !mandate.spec.is_job()
             && !history.versions(replica).last().is_some_and(WorkloadSpec::is_job);
         let is_forced = history.has_cause(replica, token, StopCause::SourceLost)
+            || history.is(Fate::LeftBySource, replica, token.mandate)
             || history.has_cause(replica, token, StopCause::HomeUnreachable);
         if !is_interruption || !is_wanted || is_forced || self.permitted_in_place.contains(replica) {
             return Ok(());

@@ -37,6 +37,8 @@ pub(crate) enum Fate {
     /// A deletion did not wait for it. Its cluster acts on it until it has returned it.
     WrittenOff,
     FalselyDeclaredLost,
+    /// It was recalled because its source had left the cluster. The source may return before the recall arrives.
+    LeftBySource,
 }
 
 #[derive(Debug, Default)]
@@ -102,6 +104,9 @@ impl History {
             Observation::HomeRecord { home, record } => self.note_home_record(scene, home, record),
             Observation::HomeNote(HomeNote::FollowsSource(replica, ..)) => {
                 self.note_cause_for_all(replica, StopCause::SourceLost);
+                if let Some(held) = scene.assignment(replica) {
+                    self.note_fates(replica, held.id, &[Fate::LeftBySource]);
+                }
             }
             Observation::LeadStep { host } => {
                 let Some(lead) = scene.elector(host).and_then(Elector::elected_lead) else { return };
