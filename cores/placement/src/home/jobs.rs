@@ -109,6 +109,18 @@ impl ServiceSpec {
 }
 
 impl HomeReplica {
+    /// Makes the next assignment serve the job's restart and order, unless a leader has said how far it got.
+    fn owe_orders(&mut self) {
+        // A leader whose clock is behind would otherwise repeat the times before this one.
+        let waits_since_ms = self.schedule_reached.map(|(_, point)| match point {
+            SchedulePoint::WaitsSince(time) | SchedulePoint::Owes(time) | SchedulePoint::OwesOrder(time) => {
+                time.0
+            }
+        });
+        self.run_progress
+            .get_or_insert_with(|| Box::new(RunProgress { waits_since_ms, ..RunProgress::default() }));
+    }
+
     /// Returns the progress to offer with `mandate`. A home that has restarted knows only what it has journalled.
     pub(super) fn progress_for(&self, mandate: MandateId, spec: &WorkloadSpec) -> Option<RunProgress> {
         let orders = spec.run_orders();
@@ -305,7 +317,7 @@ impl Home {
         let held = entry.mandate.as_ref().filter(|held| held.id == mandate);
         let running = held.and_then(HomeMandate::reported_generation);
         if running.is_some_and(|running| running < orders.ordered_in.max(orders.restarted_in)) {
-            entry.run_progress.get_or_insert_default();
+            entry.owe_orders();
         }
     }
 
@@ -318,7 +330,7 @@ impl Home {
             let entries = app.replicas.iter_mut().filter(|((name, _), _)| *name == service.name);
             for (_, entry) in entries {
                 if entry.mandate.as_ref().is_none_or(|held| held.accepted.is_none()) {
-                    entry.run_progress.get_or_insert_default();
+                    entry.owe_orders();
                 }
             }
         }

@@ -325,6 +325,16 @@ fn job_that_is_stuck_starting_leaves_a_drained_cluster_only_if_it_is_retried_or_
 }
 
 #[test]
+fn order_at_a_restarted_home_keeps_the_time_that_the_schedule_has_reached() {
+    let mut fixture = Fixture::with_job(job(HOURLY), RunPhase::Finished);
+    fixture.return_job(&RunProgress { generation: 1, waits_since_ms: Some(7), ..RunProgress::default() });
+    let mut restarted = Fixture::from_journal(fixture.home.snapshot());
+    let asked = restarted.restart_job(job(HOURLY));
+    let progress = offered(restarted.go_on(asked)).unwrap().take_run_progress().unwrap();
+    assert_eq!((progress.waits_since_ms, progress.restarted_in), (Some(7), 0));
+}
+
+#[test]
 fn restarted_home_passes_on_the_schedule_without_repeating_a_restart_or_an_order() {
     let mut fixture = Fixture::with_job(job(HOURLY), RunPhase::Finished);
     fixture.restart_job(job(HOURLY));
