@@ -130,12 +130,11 @@ impl Home {
         // A `fence` mandate is always recalled. An `autonomous` copy may stay after a reconnect, so its
         // mandate is recalled only if that had begun already.
         let was_recalled = self.mandate_mut(&replica, mandate).is_some_and(|held| held.recalling);
+        let has_volumes = self.app(replica.app).is_some_and(|app| app.may_have_volumes(&replica, mandate));
         self.record(HomeRecord::Lost { replica: replica.clone(), mandate, recalled: fenced }, out);
         if was_recalled && !fenced {
             self.record(HomeRecord::Recalling { replica: replica.clone(), mandate }, out);
         }
-        let service = self.app(replica.app).and_then(|app| app.service(&replica.service));
-        let has_volumes = service.is_some_and(|service| service.spec.local_data().is_some());
         if let Some(entry) = self.replica_mut(&replica) {
             entry.next_try = now;
             entry.reported_waiting = None;

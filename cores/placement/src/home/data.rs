@@ -158,6 +158,13 @@ impl App {
         })
     }
 
+    /// Returns `true` if the service has volumes, and a version with them may have reached a mandate's cluster.
+    pub(super) fn may_have_volumes(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
+        let held = self.replica(&replica.service, replica.index).and_then(|entry| entry.mandate.as_ref());
+        self.service(&replica.service).is_some_and(|service| service.spec.local_data().is_some())
+            && (held.is_some_and(|held| held.rolling.is_some()) || !self.overlooks_data(replica, mandate))
+    }
+
     /// The last good version still starts copies, also if a version without volumes has come after it.
     fn is_last_good_with_data(&self, service: &ServiceName, generation: u64) -> bool {
         let good = self.last_good.get(service.as_str()).map(|good| &good.service().spec);

@@ -311,6 +311,22 @@ fn loss_of_a_cluster_leaves_no_data_there_if_the_service_has_had_no_volumes() {
 }
 
 #[test]
+fn loss_of_a_cluster_leaves_no_data_there_if_the_volumes_never_reached_it() {
+    let version = |number| manifest(number, "replicas: 2");
+    let mut fleet = Fleet::running(2, version(1));
+    let mut with_volumes = version(2);
+    with_volumes.services[0].spec.pod_spec_json = pod_with(CLAIM);
+    fleet.set_phase(0, 2, RunPhase::Starting);
+    fleet.apply(with_volumes);
+    assert_eq!(fleet.versions(), [2, 1]);
+    fleet.full = vec![0];
+    fleet.disconnect(1);
+    let name = fleet.clusters[1].name.clone();
+    fleet.call(|home, now, out| home.cluster_lost(now, &name, out));
+    assert_eq!(fleet.app().data_of(&(replica(1).service, 1)), None);
+}
+
+#[test]
 fn recalled_replica_waits_for_the_cluster_of_its_data_also_after_a_restart_of_its_home() {
     let mut fixture = Fixture::with_data(DataPolicy::Stay);
     fixture.apply(with_claim(0, DataPolicy::Stay));
