@@ -116,11 +116,14 @@ impl<S: Scene> Judged<'_, S> {
             && app.spec.manifest_json.contains("\"group\"")
             && !current.any(|copy| scene.cluster_of(copy.0) == CANARY && is_wanted(copy))
             && !self.has_parked_first(CANARY);
+        let may_stay = |host, copy| {
+            self.keeps_lost_source(host, copy) || self.is_unknown(scene.place_of(host, copy).spot)
+        };
         // A blocked place uses up the budget or fails its wave, and so holds up the others.
         let is_held_up = awaits_group
             || is_blocked
-            // Its source is stale in every selected cluster, so its next copy fits nowhere.
-            || copies.iter().any(|(host, it)| !scene.is_selected(*host, service) && self.keeps_lost_source(*host, it))
+            // The next copy of such a replica fits nowhere, and its home cannot tell that it should go.
+            || copies.iter().any(|(host, it)| !scene.is_selected(*host, service) && may_stay(*host, it))
             || self.oracles.runs.has_failed(uid, service)
             || (is_converting && service.max_unavailable == 0);
         let awaits_its_turn =
@@ -154,13 +157,8 @@ impl<S: Scene> Judged<'_, S> {
             service.spec.each().is_some() && standings.iter().all(|(it, _)| *it != Standing::Settled);
         for (host, copy) in copies.iter().filter(|copy| !is_wanted(copy)) {
             let is_drained = scene.stays_drained(scene.cluster_of(*host)) && !is_converting;
-            let is_excused = if is_drained {
-                has_data(&copy.spec)
-            } else {
-                is_unproven
-                    || self.keeps_lost_source(*host, copy)
-                    || self.is_unknown(scene.place_of(*host, copy).spot)
-            };
+            let is_excused =
+                if is_drained { has_data(&copy.spec) } else { is_unproven || may_stay(*host, copy) };
             let exemption = unjudged.or(Exemption::StoppedRollout.when(is_held_up && !is_drained));
             check_unless(
                 exemption,
