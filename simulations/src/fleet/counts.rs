@@ -99,16 +99,13 @@ counts! {
         /// The fields and orders that were drawn, with `users.manifests`.
         drawn: Drawn,
     }
-    /// Events handled.
     events: "events",
     connections: "connections made",
     sent: "control messages sent",
     delivered: "control messages delivered",
     /// Control messages dropped for lack of a connection.
     undelivered: "control messages without a way",
-    /// Control messages lost by the network.
     lost: "control messages lost",
-    /// Control messages delivered twice.
     repeated: "control messages repeated",
     /// Control messages whose whole batch was repeated seconds later.
     echoes: "control messages that came once more, much later",
@@ -118,41 +115,31 @@ counts! {
     refused: "control messages refused",
     /// Connections closed because a gossip delta did not continue the known state.
     gossip_refused: "connections closed because of gossip",
-    /// Members declared dead.
     deaths: "members called dead by another",
-    /// Members that noticed that they were cut off.
     cut_offs: "members that noticed to be cut off",
     crashes: "processes killed",
     lead_crashes: "leads killed",
     hub_crashes: "hubs killed",
-    /// Processes killed between two outputs of one step.
     crashes_amid_outputs: "processes killed amid the outputs of a step",
     reboots: "machines rebooted",
-    /// Journals lost.
     disk_losses: "disks lost",
-    /// Batches of records torn by a crash.
     torn: "batches torn by a crash",
     /// Syncs of a slow disk.
     slow_syncs: "syncs that took their time",
-    /// Inputs that waited for a core's records to be synced.
     heard_after_sync: "inputs that waited for a sync",
     /// Records that could not be written.
     writes_refused: "writes refused by a full disk",
     compactions: "journals compacted",
     applied: "applications applied",
-    /// Users that moved to another place.
     hand_overs: "moves of users",
     changed: "applications changed",
     scaled: "applications scaled",
     deleted: "applications deleted",
-    /// Applications permanently removed.
     removed: "applications removed",
     drains: "nodes cordoned or drained",
     /// Commits of nodes that reached their lead.
     placements: "placements",
-    /// Placements on a different node than before.
     moves: "moves to another node",
-    /// Placements in a different cluster than before.
     migrations: "moves to another cluster",
     /// Terms begun by a lead that already knew of nodes.
     takeovers: "takeovers",
@@ -181,19 +168,15 @@ counts! {
     reconciled: "reconnects that brought two copies back to one",
     adopted: "applications adopted",
     gave_up: "homes that gave an application up",
-    /// Mandates recalled.
     recalls: "mandates asked back",
     handed_back: "mandates handed back",
     guard_kills: "copies stopped by the guard",
     /// Runs of jobs that have succeeded.
     runs_completed: "runs completed",
-    /// Runs of jobs that have failed.
     runs_failed: "runs failed",
-    /// Runs started by a schedule.
     scheduled_runs: "scheduled runs started",
     /// Copies started that may write to a claim or a host path.
     copies_with_data: "copies with data started",
-    /// Copies that a node has refused because it lacks their claim.
     claims_refused: "copies refused for a missing claim",
     clock_jumps: "jumps of wall clocks",
     /// Orders about a drain that a home on an agent has learnt only from a hub's fact.

@@ -21,27 +21,19 @@ impl fmt::Display for Counts {
 
 counts! {
     {}
-    /// Events handled.
     events: "events",
     /// Looks of a failure detector that found its own node leading at rest.
     leads_at_rest: "leads seen at rest",
     delivered: "messages delivered",
-    /// Messages the network lost.
     lost: "messages lost",
-    /// Messages the network repeated.
     repeated: "messages repeated",
     delayed: "messages delayed by seconds",
-    /// Messages dropped at a cut link.
     cut: "messages stopped by a cut link",
-    /// Agents killed.
     agent_crashes: "agent crashes",
     /// Processes killed between two outputs of one step.
     crashes_amid_outputs: "crashes amid the outputs of a step",
-    /// Machines rebooted.
     reboots: "reboots",
-    /// Journals lost.
     disk_losses: "disk losses",
-    /// Leads that lost their journals.
     lead_disk_losses: "disk losses of leads",
     /// Electors killed. An elector is a node's election core, whether or not the node votes.
     elector_crashes: "elector crashes",
@@ -50,9 +42,7 @@ counts! {
     successions: "leads succeeded by another member",
     voters_added: "voters admitted",
     voters_removed: "voters removed",
-    /// Homes killed.
     home_crashes: "home crashes",
-    /// Links cut in one direction.
     one_way_cuts: "links cut one way",
     two_way_cuts: "links cut both ways",
     /// Machines cut off from all others.
@@ -62,13 +52,10 @@ counts! {
     changed: "applications changed",
     scaled: "applications scaled",
     deleted: "applications deleted",
-    /// Applications permanently removed.
     removed: "applications removed",
     /// Commits of nodes that reached their lead.
     placements: "placements",
-    /// Placements on a different node than before.
     moves: "moves to another node",
-    /// Placements in a different cluster than before.
     migrations: "moves to another cluster",
     /// Terms begun by a lead that already knew of nodes.
     takeovers: "takeovers",
@@ -78,7 +65,6 @@ counts! {
     nodes_back: "nodes that came back",
     /// Brakes engaged by a lead that lost contact with most of its nodes at once.
     brakes_engaged: "brakes engaged",
-    /// Steps of a lead whose brake held a replica back.
     brake_held: "steps with a replica held by a brake",
     /// Brakes that ended because enough nodes were back.
     brakes_ended: "brakes ended by return",
@@ -91,22 +77,15 @@ counts! {
     overlaps: "copies replaced by overlap",
     /// Copies that received their predecessor's checkpoint.
     handed_over: "checkpoints handed over",
-    /// Nodes that operators cordoned or drained.
     drains: "nodes cordoned or drained",
     /// Rebalancing plans that leads began to execute.
     plans: "plans of moves",
-    /// Clusters that operators drained.
     cluster_drains: "clusters drained",
-    /// Steps of a lead with bandwidth reserved on links.
     links_reserved: "steps with bandwidth reserved on links",
-    /// Steps of a lead with bandwidth reserved on its uplink.
     uplinks_reserved: "steps with bandwidth reserved on uplinks",
-    /// Steps of a lead with a link that has no room for another channel.
     links_full: "steps with a link that had no room for a channel",
-    /// Mandates recalled.
     recalls: "recalls",
     handed_back: "mandates handed back",
-    /// Replicas stopped by the guard.
     guard_kills: "copies stopped by the guard",
     /// Reservations refused or expired.
     reservations_closed: "reservations closed uncommitted",
@@ -134,6 +113,5 @@ counts! {
     leads_handed_over: "leads handed over",
     /// Nodes that were forgotten because their Node was deleted.
     nodes_deleted: "deleted nodes forgotten",
-    /// Machines that a new one has replaced.
     replaced_nodes: "nodes replaced",
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_placement::home::{AppSpec, HomeNote, HomeRecord, RollbackObstacle};
+use codeco_placement::home::{HomeNote, HomeRecord, RollbackObstacle};
 use codeco_placement::run_list::RunList;
 use codeco_protocol::api::RolloutView;
 use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
@@ -26,8 +26,6 @@ pub(crate) struct History {
     pub(super) watches: BTreeMap<(AppUid, ServiceName), Watch>,
     /// The rollout that users were last shown, in a schedule with only one.
     pub(super) rollout: Option<RolloutView>,
-    /// Every specification, by application and generation.
-    pub(super) specs: BTreeMap<(AppUid, u64), AppSpec>,
     /// The generations that must be rolled back if the rollout of this service stops.
     pub(super) owed_rollbacks: BTreeMap<(AppUid, u64), ServiceName>,
     /// The time since which a lead has had another version than its home's, by replica and the home's generation.

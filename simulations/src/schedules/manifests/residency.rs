@@ -159,7 +159,7 @@ impl World {
     pub(super) fn note_bounds(&mut self, app: AppUid, spec: &AppSpec) {
         let bounds =
             |spec: &AppSpec| spec.services.iter().filter_map(|it| it.spec.bound()).collect::<Vec<_>>();
-        let before = self.history.specs.range((app, 0)..=(app, u64::MAX)).next_back();
+        let before = self.shared.oracles.history.specs(app).iter().nth_back(1);
         if before.is_some_and(|(_, before)| bounds(before) != bounds(spec)) {
             self.note_disturbance();
         }

@@ -35,18 +35,17 @@ fn is_broken_server(service: &ServiceSpec) -> bool {
 
 impl World {
     /// Returns the specifications of an application before `generation`, the latest first.
-    fn specs_before(&self, app: AppUid, generation: u64) -> impl Iterator<Item = (u64, &AppSpec)> {
-        self.history.specs.range((app, 0)..(app, generation)).rev().map(|(key, spec)| (key.1, spec))
+    fn specs_before(&self, app: AppUid, generation: u64) -> impl Iterator<Item = &(u64, AppSpec)> {
+        self.shared.oracles.history.specs(app).iter().rev().filter(move |(it, _)| *it < generation)
     }
 
-    /// Notes a specification, and checks it if the home has gone back to it by itself.
+    /// Checks a specification if the home has gone back to it by itself.
     pub(super) fn check_automatic_rollback(
         &mut self,
         app: AppUid,
         generation: u64,
         spec: &AppSpec,
     ) -> Result<(), Violation> {
-        self.history.specs.insert((app, generation), spec.clone());
         let Some(rollback) = RolledBack::noted_in(&spec.manifest_json) else { return Ok(()) };
         let before = self.specs_before(app, generation).next();
         let Some((_, failed)) = before.filter(|(before, _)| *before == rollback.failed_generation) else {
