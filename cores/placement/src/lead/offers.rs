@@ -86,14 +86,13 @@ impl BidRequest {
 }
 
 impl Offer {
-    /// Returns the reason to decline a first offer that only lets a lead keep its version. The home withholds a `fence`
-    /// version in this way while another cluster may run a copy without a lease.
+    /// Returns the reason to decline a first offer that only lets a leader keep its version. The home withholds a
+    /// version in this way if it has failed, is not meant for this place, or could run beside a copy without a lease.
     fn lack_of_version(&self) -> Option<String> {
-        let is_withheld =
-            self.spec.generation == KEEP_VERSION && self.spec.partition == PartitionPolicy::Fence;
-        is_withheld
+        (self.spec.generation == KEEP_VERSION)
             .then(|| "the new version may not start yet, and the cluster has no earlier one".to_owned())
     }
+
     /// Converts the offer to its journal record.
     fn into_record(self) -> LeadRecord {
         let Self { epoch, mandate, replica, spec, node_selector, context, rules, .. } = self;

@@ -134,10 +134,11 @@ fn lead_keeps_an_autonomous_replica_however_long_its_home_is_silent() {
 }
 
 #[test]
-fn lead_declines_a_first_offer_whose_fence_version_is_withheld() {
-    let mut harness = Harness::with_nodes();
-    let sent = harness.send_offer(1, crate::home::KEEP_VERSION, PartitionPolicy::Fence);
-    assert!(matches!(sent[..], [(HOME, M::Declined { .. })]), "{sent:?}");
+fn lead_declines_a_first_offer_whose_version_is_withheld() {
+    for policy in [PartitionPolicy::Fence, PartitionPolicy::Autonomous] {
+        let sent = Harness::with_nodes().send_offer(1, crate::home::KEEP_VERSION, policy);
+        assert!(matches!(sent[..], [(HOME, M::Declined { .. })]), "{sent:?}");
+    }
 }
 
 #[test]
