@@ -538,6 +538,15 @@ fn restored_home_stops_no_replica_that_was_added_since_its_backup() {
 }
 
 #[test]
+fn deletion_recalls_a_reported_assignment_of_a_replica_that_the_home_does_not_know() {
+    let mut fixture = Fixture::placed(1);
+    fixture.delete();
+    let epoch = fixture.home.apps().next().unwrap().1.epoch;
+    let holds = M::Holds { term: term(1, WEST), epoch, mandate: MandateId(1), replica: replica(1) };
+    assert_eq!(recalls(&fixture.receive(WEST, holds)), [1]);
+}
+
+#[test]
 fn home_never_gives_a_mandate_number_twice() {
     let mut fixture = Fixture::placed(1);
     fixture.return_mandate(EAST, 0);

@@ -75,6 +75,10 @@ impl Home {
                 let entry = app.replica(&replica.service, replica.index);
                 accepts_lead_reports(app) && entry.is_none_or(|entry| entry.newest_held().is_none())
             }
+            // A deletion forgets a replica whose assignment it has written off.
+            Some(app) if app.deleting && app.replica(&replica.service, replica.index).is_none() => {
+                accepts_lead_reports(app)
+            }
             Some(app) => app.replica(&replica.service, replica.index).is_some_and(|entry| {
                 let mut mandates = entry.mandate.iter().chain(&entry.lost);
                 let is_held = mandates.any(|held| held.id == mandate && held.cluster == *cluster);
