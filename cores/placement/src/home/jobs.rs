@@ -49,6 +49,12 @@ impl HomeMandate {
         self.unready.is_some_and(|it| it.phase == phase && it.last.since(it.first) >= stuck_after(spec))
     }
 
+    /// Returns `true` if a replica waits for its data, or has been without a copy for longer than a move takes.
+    pub(super) fn lacks_node(&self, spec: &WorkloadSpec) -> bool {
+        self.waits_for.as_ref().is_some_and(|wait| wait.awaits_data)
+            || self.is_stuck_in(RunPhase::Waiting, spec)
+    }
+
     /// Returns `true` if the copy has failed or is stuck.
     pub(super) fn is_broken(&self, spec: &WorkloadSpec) -> bool {
         self.phase == Some(RunPhase::Failed) || self.is_stuck(spec)

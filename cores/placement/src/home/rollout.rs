@@ -285,7 +285,7 @@ impl Planner<'_> {
             let health = match held.phase {
                 _ if is_serving => Health::Serving,
                 _ if held.is_broken(&service.spec) => Health::Broken,
-                Some(RunPhase::Waiting) if !home.has_just_arrived(held) => Health::Broken,
+                Some(RunPhase::Waiting) if held.lacks_node(&service.spec) => Health::Broken,
                 _ if held.readiness.relapses() > 0 => Health::Starting,
                 _ if running.is_some_and(|running| app.is_last_good(service, running)) => {
                     Health::StartingLastGood

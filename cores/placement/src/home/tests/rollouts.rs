@@ -110,6 +110,8 @@ fn only_a_broken_copy_takes_a_slot_while_a_pick_awaits_the_budget() {
     fixture.terms.insert(WEST, 1);
     fixture.feed_clusters();
     assert_eq!(fixture.updating(), [0], "the copy may just be starting");
+    fixture.report_accepted_as(WEST, 1, 1, RunPhase::Waiting);
+    assert_eq!(fixture.updating(), [0], "the copy may just be changing its node");
     break_copy(&mut fixture, 1);
     assert_eq!(fixture.updating(), [0, 1]);
 }

@@ -111,7 +111,7 @@ impl Home {
     }
 
     /// Returns `true` if the first copy under an assignment is about to start.
-    pub(in crate::home) fn has_just_arrived(&self, held: &HomeMandate) -> bool {
+    fn has_just_arrived(&self, held: &HomeMandate) -> bool {
         held.unstarted_since.is_some_and(|since| self.wall.last_pass.since(since) < REPORT_WAIT_MAX)
     }
 
