@@ -150,11 +150,20 @@ impl Planner<'_> {
                 && is_outdated
                 && !home.is_serving(held)
                 && !app.restored_generations(service).is_empty());
-        if held.rolling.is_some() && (is_removal || !may_be_withdrawn) {
+        let is_pick_cleared = held.rolling.is_some() && (is_removal || !may_be_withdrawn);
+        if is_pick_cleared {
             self.set_pick(index, held.id, None);
         }
-        budget.unavailable +=
-            u32::from(lacks_source && service.spec.each().is_none() && !home.is_serving(held));
+        let may_stop =
+            is_outdated && !is_removal && self.may_use_withdrawn_pick(index, held, is_pick_cleared);
+        let is_missed = if service.spec.each().is_none() {
+            may_stop || (lacks_source && !home.is_serving(held))
+        } else {
+            may_stop && is_reachable
+        };
+        if is_missed {
+            budget.unavailable += 1;
+        }
         match home.clearance(app, service, held) {
             _ if !is_outdated => {}
             _ if !is_removal && lacks_source => self.wait(index, RolloutWait::Source),
@@ -165,6 +174,16 @@ impl Planner<'_> {
             Clearance::Paused => self.wait(index, RolloutWait::Halt),
             Clearance::Given => budget.removals.push(index),
         }
+    }
+
+    /// Returns `true` if a leader may still stop a copy under a pick that `is_withdrawn` now, or was withdrawn since
+    /// its last report.
+    fn may_use_withdrawn_pick(&mut self, index: u32, held: &HomeMandate, is_withdrawn: bool) -> bool {
+        if is_withdrawn && held.rolling.is_some_and(|pick| pick.stop_first) {
+            self.step.withdrawn.push(index);
+            return true;
+        }
+        held.withdrawn_at.is_some()
     }
 
     /// Clears a pick that is completed or withdrawn. Returns the pick that remains.
@@ -244,13 +263,8 @@ impl Planner<'_> {
                 awaits_repair: is_outdated && is_serving && !pick.stop_first,
             });
         }
-        // A permission that is withdrawn may be on its way.
-        let is_withdrawn = is_outdated && pick.is_none() && held.rolling.is_some_and(|pick| pick.stop_first);
-        if is_withdrawn {
-            self.step.withdrawn.push(index);
-        }
-        let may_stop =
-            is_withdrawn || held.withdrawn_at.is_some() || pick.is_some_and(|pick| pick.stop_first);
+        let may_stop = self.may_use_withdrawn_pick(index, held, is_outdated && pick.is_none())
+            || pick.is_some_and(|pick| pick.stop_first);
         if may_stop || !is_serving {
             budget.unavailable += 1;
         }

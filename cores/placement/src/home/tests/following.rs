@@ -261,6 +261,26 @@ fn update_waits_for_the_source_of_a_replica_that_cannot_move() {
 }
 
 #[test]
+fn permission_that_a_lost_source_withdraws_uses_the_budget_until_the_leader_reports() {
+    let mut sites = Sites::with(&[(EAST, "e"), (WEST, "w")]);
+    sites.apply(per_source());
+    sites.run(1);
+    sites.mute = vec![EAST, WEST];
+    let may_stop = |sites: &Sites| {
+        let held = |index| sites.app().replica(&replica(0).service, index).unwrap().mandate.as_ref().unwrap();
+        [0, 1].map(|index| held(index).rolling.is_some_and(|pick| pick.stop_first))
+    };
+    sites.apply(updated(per_source()));
+    assert_eq!(may_stop(&sites), [true, false]);
+    sites.set(EAST, "e", Stale);
+    sites.run(3);
+    assert_eq!(may_stop(&sites), [false, false]);
+    sites.mute = vec![WEST];
+    sites.run(3);
+    assert_eq!(may_stop(&sites), [false, true]);
+}
+
+#[test]
 fn circuit_breaker_holds_replicas_only_if_more_than_half_have_lost_their_sources() {
     for (replicas, moves) in [(4, 2), (6, 0)] {
         let mut sites = Sites::with(&[(NORTH, "n")]);
