@@ -50,6 +50,7 @@ impl Ownership {
             | HomeRecord::Recalling { replica, .. }
             | HomeRecord::HandedBack { replica, .. }
             | HomeRecord::Lost { replica, .. }
+            | HomeRecord::Finished { replica, .. }
             | HomeRecord::Rolling { replica, .. }
                 if self.has_two_homes(replica.app) =>
             {
