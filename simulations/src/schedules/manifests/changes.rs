@@ -300,18 +300,19 @@ impl World {
         let mut reached = limits.reached.clone();
         // A replica that the change has sent here from the first wave has brought the version with it.
         let newest = self.service_of(replica).map(|service| service.spec.generation);
-        let has_arrival = self.copies().any(|(other, process)| {
-            let copy = &process.workload;
-            self.nodes[other].cluster == cluster
-                && (copy.replica.app, &copy.replica.service) == (replica.app, &replica.service)
-                && Some(copy.spec.generation) == newest
-                && watch
-                    .serving
-                    .iter()
-                    .any(|(spot, from)| *spot == Spot::Index(copy.replica.index) && *from != cluster)
-        });
-        // A cluster whose window has closed leaves its place in the wave to another.
-        reached.retain(|other| !self.may_be_closed(*other));
+        let updated =
+            self.copies().map(|(node, it)| (self.nodes[node].cluster, &it.workload)).filter(|(_, it)| {
+                (it.replica.app, &it.replica.service) == (replica.app, &replica.service)
+                    && Some(it.spec.generation) == newest
+            });
+        let origin =
+            |index| watch.serving.iter().find(|(spot, _)| *spot == Spot::Index(index)).map(|(_, from)| *from);
+        let moves: Vec<_> =
+            updated.filter_map(|(to, copy)| Some((origin(copy.replica.index)?, to))).collect();
+        let has_arrival = moves.iter().any(|(from, to)| *to == cluster && *from != cluster);
+        // A cluster whose window has closed leaves its place in the wave to another, also one that a move brought it.
+        let has_left = |other| moves.iter().any(|(from, to)| *from == other && self.may_be_closed(*to));
+        reached.retain(|other| !self.may_be_closed(*other) && !has_left(*other));
         reached.extend((!has_arrival).then_some(cluster));
         check(
             reached.len() <= limits.first_wave || self.now >= limits.first_wave_until,
