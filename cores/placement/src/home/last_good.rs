@@ -260,7 +260,7 @@ impl Home {
     }
 
     /// Returns `true` if the newest version serves in a cluster whose workload it has changed.
-    fn is_change_serving(&self, app: &App, service: &ServiceSpec) -> bool {
+    pub(super) fn is_change_serving(&self, app: &App, service: &ServiceSpec) -> bool {
         let newest = service.spec.generation;
         app.mandates_of(&service.name).any(|(_, held)| {
             self.is_serving(held)

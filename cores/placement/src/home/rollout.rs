@@ -478,7 +478,7 @@ impl Home {
         // With a budget for each cluster, the waves decide how many clusters may fail.
         let is_per_cluster = service.spec.each().is_some() && app.has_waves(service);
         let must_overlap =
-            app.has_failed_version(service) && !is_per_cluster && !self.serves_somewhere(app, service);
+            app.has_failed_version(service) && !is_per_cluster && !self.is_change_serving(app, service);
         let mut planner =
             Planner { home: self, app, service, may_remove, must_overlap, step: RolloutStep::default() };
         // A service that is placed near other services, its leaders, waits until they have finished their

@@ -352,6 +352,34 @@ fn failover_to_a_spared_cluster_proves_nothing_about_a_version() {
 }
 
 #[test]
+fn copy_in_a_spared_cluster_does_not_let_a_stalled_version_stop_a_serving_one() {
+    let spared = "replicas: 2, partitionPolicy: fence, overrides: [{clusters: [edge-0], containers: [{name: c, image: v1}]}]";
+    let mut fleet = with_bad_version(3, spared);
+    fleet.run(12);
+    fleet.full = vec![0];
+    fleet.disconnect(1);
+    let name = fleet.clusters[1].name.clone();
+    fleet.call(|home, now, out| home.cluster_lost(now, &name, out));
+    fleet.run(20);
+    assert_eq!(fleet.versions(), [1, 2, 1]);
+}
+
+#[test]
+fn new_copy_in_a_spared_cluster_does_not_pass_a_wave() {
+    let placement = |replicas| {
+        format!(
+            "replicas: {replicas}, rollout: {{waves: [1], soak: 10s, progressDeadline: 15s, maxFailures: 1}}, \
+             overrides: [{{clusters: [edge-0], containers: [{{name: c, image: v1}}]}}]"
+        )
+    };
+    let mut fleet = with_bad_version(2, &placement(2));
+    fleet.full = vec![1];
+    fleet.apply(manifest(2, &placement(3)));
+    fleet.run(60);
+    assert_eq!((fleet.generations(), fleet.rollout().phase), (vec![1, 2, 2], RolloutPhase::Stopped));
+}
+
+#[test]
 fn change_that_spares_every_replica_keeps_no_earlier_version() {
     let spared = "replicas: 2, overrides: [{clusters: [edge-0], containers: [{name: c, image: v1}]}]";
     assert_eq!(with_bad_version(1, spared).app().last_good_versions().count(), 0);

@@ -57,7 +57,7 @@ pub(super) struct Survey {
     is_replacing: bool,
     /// True if an earlier rollout has left a copy that does not serve.
     pub(super) is_down: bool,
-    /// True if the newest generation has changed the site's workload, or the site has a copy of it.
+    /// True if the newest generation has changed the site's workload.
     pub(super) is_changed: bool,
 }
 
@@ -156,7 +156,7 @@ impl Home {
             }
         }
         for (cluster, site) in &mut sites {
-            site.is_changed |= app.unchanged_since(service, cluster) >= service.spec.generation;
+            site.is_changed = app.unchanged_since(service, cluster) >= service.spec.generation;
             site.is_reachable = self.clusters.get(*cluster).is_some_and(|facts| facts.reachable);
         }
         sites
@@ -183,7 +183,6 @@ impl Survey {
             self.is_picked |= is_picked;
             return;
         };
-        self.is_changed |= *generation >= newest;
         if *generation < first && app.is_up_to_date_in(service, &held.cluster, *generation) {
             self.restored += 1;
             self.serving += u32::from(is_available(phase));
