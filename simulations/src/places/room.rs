@@ -206,10 +206,11 @@ pub(crate) trait Room: Scene {
         }
         // A replica that waits for its data keeps its share. It would exceed the limit when it starts again.
         let leads = (0..self.cluster_count()).filter_map(|cluster| self.lead(cluster));
-        for (id, held) in leads.flat_map(Lead::mandates).filter(|(_, it)| it.stage.placement().is_none()) {
-            let Some(data_host) = held.data_node().and_then(|node| self.host_of(node.id)) else { continue };
+        for (id, held) in leads.flat_map(Lead::mandates) {
+            let Some(data_host) = held.awaited_node().and_then(|node| self.host_of(node)) else { continue };
             let other = self.place_on(data_host, id, &held.spec);
             if other != *place && other.app == place.app && other.service == place.service {
+                on_node += u32::from(data_host == host);
                 in_cluster += u32::from(self.cluster_of(data_host) == node.cluster);
                 in_zone += u32::from(zone_of(data_host) == zone_of(host));
             }

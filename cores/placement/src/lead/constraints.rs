@@ -370,6 +370,13 @@ impl Lead {
             *occupants.copies.entry(copy.node).or_default() += 1;
             occupants.in_cluster += u32::from(copy.token.is_some());
         });
+        // A sibling that waits for its data can run on no other node. Two such replicas must not bar each other.
+        if occupants.tied_to.is_none() {
+            let siblings = self.mandates.of_service(request.replica).filter(|(id, _)| *id != request.replica);
+            for node in siblings.filter_map(|(_, m)| m.awaited_node()) {
+                *occupants.copies.entry(node).or_default() += 1;
+            }
+        }
         if request.rules.spread.per_zone.is_some() {
             for (node, count) in &occupants.copies {
                 let Some(zone) = self.zone_of(*node) else { continue };

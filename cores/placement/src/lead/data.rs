@@ -124,6 +124,13 @@ impl Mandate {
         (self.epoch, self.mandate, &self.spec) == (other.epoch, other.mandate, &other.spec)
     }
 
+    /// Returns the node with the data that the replica waits for, if it does.
+    #[must_use]
+    pub fn awaited_node(&self) -> Option<NodeId> {
+        let is_waiting = self.data.is_awaited && self.stage == Stage::Idle;
+        self.data_node().filter(|_| is_waiting).map(|node| node.id)
+    }
+
     /// Returns the data that the replica waits for, if it does.
     pub(super) fn awaited_data(&self) -> Option<DataOnNode> {
         (self.data.is_awaited && self.stage == Stage::Idle).then(|| self.data.describe())?

@@ -4,6 +4,7 @@
 use codeco_protocol::api::{API_VERSION, DataPolicy, load_manifests};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::claims::{Claims, NeededClaims};
+use codeco_protocol::demands::{PlaceRules, SpreadLimits};
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::messages::{Demand, DrainOutlook, Rejection};
 use codeco_protocol::resources::PODS;
@@ -480,6 +481,32 @@ fn preempted_replica_waits_for_room_beside_its_data() {
     assert!(site.copy.is_none() && site.has_mandate());
     site.facts_of(N1).free = size(100);
     assert_eq!(site.start_next(), Some(N1));
+}
+
+#[test]
+fn replica_that_waits_for_its_data_keeps_its_share_of_that_node() {
+    let mut site = Site::serving(with_volume(HOST_PATH));
+    site.facts_of(N2).cordoned = true;
+    let (token, class) = (site.copy.unwrap().1, codeco_protocol::demands::Priority::Gold);
+    let victim = Preemption { replica: replica(), token, in_favour_of: String::new(), class };
+    site.harness.lead.preempt(site.harness.now, &[victim], &mut vec![]);
+    site.facts_of(N1).free = size(0);
+    assert_eq!(site.start_next(), None);
+    let M::Offer { context, .. } = site.harness.offer(1, 1, PartitionPolicy::Fence) else { unreachable!() };
+    for (per_node, gets_bid) in [(2, true), (1, false)] {
+        let spread = SpreadLimits { per_node: Some(per_node), ..SpreadLimits::default() };
+        let sibling = Demand {
+            replica: ReplicaId { index: 1, ..replica() },
+            resources: size(0),
+            node_selector: vec![],
+            rules: PlaceRules { spread, ..PlaceRules::default() },
+            has_fence_policy: true,
+        };
+        let request = M::BidRequest { request: 1, context: context.clone(), demands: vec![sibling] };
+        let sent = site.harness.receive(HOME, request);
+        let [(_, M::Bid { lines, .. })] = &sent[..] else { panic!("{sent:?}") };
+        assert_eq!(lines[0].answer.is_ok(), gets_bid, "{lines:?}");
+    }
 }
 
 /// Returns the nodes on which the planner may make room for a replica whose copy has ended in a full cluster.
