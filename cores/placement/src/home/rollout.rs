@@ -242,7 +242,13 @@ impl Planner<'_> {
             }
             return;
         }
-        let is_unready = matches!(held.phase, Some(RunPhase::Starting | RunPhase::Failed));
+        let is_unready = match held.phase {
+            Some(RunPhase::Starting | RunPhase::Failed) => true,
+            Some(RunPhase::Leaving | RunPhase::Waiting) => {
+                !held.readiness.has_served() && !held.lacks_node(&service.spec)
+            }
+            Some(RunPhase::Ready | RunPhase::Finished) | None => false,
+        };
         if is_reachable && is_unready && running >= Some(newest) && (pick.is_some() || !is_spared) {
             budget.unproven.push(Unproven { index, is_picked: pick.is_some() });
         }

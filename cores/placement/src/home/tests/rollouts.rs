@@ -244,3 +244,19 @@ fn new_copy_that_is_still_starting_takes_only_its_own_slot() {
     fixture.report_accepted(fixture.holder(0), 0, 2);
     assert_eq!(fixture.updating(), [1, 2]);
 }
+
+#[test]
+fn new_copy_that_has_never_served_keeps_its_slot_while_it_leaves_its_node() {
+    let mut fixture = Fixture::in_east_and_west(&app(2, 100));
+    fixture.apply_next_version(app(2, 100));
+    let mut asked = fixture.return_mandate(EAST, 0);
+    for _ in 0..3 {
+        fixture.answer_bids(&asked, WEST);
+        asked = fixture.advance(Micros::from_secs(1));
+    }
+    for phase in [RunPhase::Starting, RunPhase::Leaving] {
+        fixture.report_copy(fixture.holder(0), 2, 1, 3, phase);
+        let waits = fixture.home.progress(AppUid(1), &replica(0).service).waits;
+        assert_eq!(waits.get(&1), Some(&RolloutWait::Relapse), "{phase:?}");
+    }
+}
