@@ -231,8 +231,9 @@ impl World {
     /// Returns, for each time that the home may take for the present, `true` if a cluster's window is closed then.
     fn closed_moments(&self, cluster: usize) -> [bool; 3] {
         let window = self.setting.cluster_labels[cluster].get(WINDOW_LABEL);
-        // The home's time may lag by the age of its last reading, or be ahead by the drift of its clock since.
-        let moments = [-1_000, 0, 50].map(|error_ms| WallTime(self.wall().0.saturating_add_signed(error_ms)));
+        // The home's time may lag by the age of its last reading, or be ahead by the drift that it leaves uncorrected.
+        let moments =
+            [-1_000, 0, 500].map(|error_ms| WallTime(self.wall().0.saturating_add_signed(error_ms)));
         let window = window.and_then(|text| text.parse::<Window>().ok());
         moments.map(|moment| window.as_ref().is_some_and(|window| !window.is_open(moment)))
     }
