@@ -126,10 +126,8 @@ impl HomeReplica {
         let Some(held) = &self.mandate else { return false };
         let is_held_up = if is_outdated {
             let has_lost_it = held.loss.is_some() || self.active_tie().is_some() || self.pin.is_some();
-            // It asks the clusters that have its source as soon as it may follow that, and needs no slot to move.
-            let will_follow =
-                held.follows_source() || (held.loss.is_some() && held.supply == Supply::Elsewhere);
-            let is_refused_elsewhere = will_follow && self.waiting.is_some();
+            // It keeps asking the clusters that have its source, and needs no slot to move there.
+            let is_refused_elsewhere = held.follows_source() && self.waiting.is_some();
             (held.supply.is_lacking() && has_lost_it) || is_refused_elsewhere
         } else {
             held.loss.is_some()

@@ -281,20 +281,6 @@ fn permission_that_a_lost_source_withdraws_uses_the_budget_until_the_leader_repo
 }
 
 #[test]
-fn update_passes_over_a_replica_that_its_leader_holds_and_no_cluster_with_its_source_takes() {
-    let mut sites = reading_in_the_east(reader(1));
-    sites.hold = SourceHold::Brake;
-    sites.full = vec![WEST];
-    sites.set(EAST, "e", Gone);
-    sites.set(WEST, "w", Fresh);
-    sites.run(15);
-    sites.apply(updated(reader(1)));
-    sites.run(3);
-    let waits = sites.fixture.home.progress(AppUid(1), &replica(0).service).waits;
-    assert_eq!(waits, [(0, RolloutWait::Source)].into());
-}
-
-#[test]
 fn circuit_breaker_holds_replicas_only_if_more_than_half_have_lost_their_sources() {
     for (replicas, moves) in [(4, 2), (6, 0)] {
         let mut sites = Sites::with(&[(NORTH, "n")]);
