@@ -124,6 +124,7 @@ impl<S: Scene> Judged<'_, S> {
             || is_blocked
             // The next copy of such a replica fits nowhere, and its home cannot tell that it should go.
             || copies.iter().any(|(host, it)| !scene.is_selected(*host, service) && may_stay(*host, it))
+            || copies.iter().any(|(host, it)| self.is_kept_from_following(*host, it))
             || self.oracles.runs.has_failed(uid, service)
             || (is_converting && service.max_unavailable == 0);
         let awaits_its_turn =

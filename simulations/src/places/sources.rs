@@ -4,7 +4,7 @@ use codeco_placement::lead::{Lead, Mandate};
 use codeco_protocol::sources::{BoundSource, Need, SourceHold, SourceState};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
-use super::{Judged, Place, Room, Scene, Spot, has_data};
+use super::{Judged, Place, Room, Scene, Spot, has_data, mandate_of};
 use crate::engine::exemption::Exemption;
 use crate::engine::invariant::{Invariant, Violation, check_unless};
 use crate::generator::sources::{CLASSES, SOURCE_IDS};
@@ -88,6 +88,16 @@ impl<S: Scene> Judged<'_, S> {
         self.service.spec.each() == copy.spec.each()
             && (!sources.is_fresh(host, class, id)
                 || selected.any(|other| sources.is_seen_as(SourceState::Stale, other, class, id)))
+    }
+
+    /// Returns `true` if a circuit breaker or a pause, which outlast a run, keep a picked copy from following its source.
+    pub(super) fn is_kept_from_following(&self, host: usize, copy: &Workload) -> bool {
+        let lead = self.scene.lead(self.scene.cluster_of(host));
+        let report = lead.and_then(|lead| mandate_of(lead, &copy.replica)?.without_source());
+        let is_braked = report.is_some_and(|it| it.hold() == SourceHold::Brake);
+        let picked = self.scene.assignment(&copy.replica).filter(|held| held.rolling.is_some());
+        self.keeps_lost_source(host, copy)
+            && picked.is_some_and(|held| is_braked || held.stay_ends_at().is_some())
     }
 
     /// Returns `true` if the home may leave a copy without its source, for which its own cluster has no place.
