@@ -380,6 +380,10 @@ impl History {
         self.copies.get(replica).is_some_and(|copies| copies.keys().any(|token| token.mandate == mandate))
     }
 
+    pub(crate) fn was_committed_on(&self, replica: &ReplicaId, host: usize) -> bool {
+        self.copies.get(replica).is_some_and(|copies| copies.values().any(|copy| copy.host == Some(host)))
+    }
+
     pub(super) fn was_drained(&self, scene: &impl Scene, host: usize, copy: &Workload) -> bool {
         let by_home = self.cluster_drained_until.get(scene.cluster_name(scene.cluster_of(host)));
         let end = by_home.and_then(|ends| ends.values().max());

@@ -2,7 +2,7 @@
 //!
 //! A replica need not run, or be updated, if no node fits it or has its claim.
 
-use codeco_placement::home::{App, Home, RolloutWait, ServiceSpec};
+use codeco_placement::home::{App, Home, ServiceSpec};
 use codeco_placement::lead::{Lead, Mandate};
 use codeco_placement::ledger::Maintenance;
 use codeco_placement::rules::attempt::Stage;
@@ -233,9 +233,16 @@ impl<S: Scene> Judged<'_, S> {
     /// Returns `true` if a place may wait for a node that has its service's data.
     pub(super) fn may_await_data(&self, place: &Place) -> bool {
         let Self { scene, oracles, app, service, .. } = *self;
-        let mut hosts = scene
-            .hosts()
-            .filter(|host| oracles.data.has_been_on(place, *host) && scene.covers(place.spot, *host));
+        // A home without its memory cannot know that a copy was refused before it could write.
+        let may_have_run = |host| match place.spot {
+            Spot::Index(index) if self.may_assume_data() => {
+                let replica = ReplicaId { app: place.app, service: place.service.clone(), index };
+                oracles.history.was_committed_on(&replica, host)
+            }
+            _ => false,
+        };
+        let may_have_data = |host: &usize| oracles.data.has_been_on(place, *host) || may_have_run(*host);
+        let mut hosts = scene.hosts().filter(may_have_data).filter(|host| scene.covers(place.spot, *host));
         // A copy that stays with its data cannot overlap with its successor.
         has_data(&service.spec)
             && hosts.any(|host| service.max_unavailable == 0 || !scene.can_run(host, app, service, place))
@@ -281,7 +288,6 @@ impl<S: Scene> Judged<'_, S> {
                 Standing::Cordoned
             }
             _ if self.is_unknown(place.spot)
-                || self.awaits_data_of_past_run(place)
                 || self.outlook.has_unheard_rival
                 || !self.has_room(place, copies.first().copied().or_else(|| self.converting_copy(place)))
                 || self.may_await_data(place) =>
@@ -387,14 +393,6 @@ impl<S: Scene> Judged<'_, S> {
     fn may_assume_data(&self) -> bool {
         (self.outlook.has_restarted || self.oracles.ownership.is_inherited(self.app.spec.context.uid))
             && has_data(&self.service.spec)
-    }
-
-    /// Returns `true` if a place stays in the cluster where it has run as a job, for the data that it may have left.
-    fn awaits_data_of_past_run(&self, place: &Place) -> bool {
-        let Spot::Index(index) = place.spot else { return false };
-        self.may_assume_data()
-            && self.oracles.runs.ended().any(|run| run.place == *place)
-            && self.home.progress(place.app, &place.service).waits.get(&index) == Some(&RolloutWait::Data)
     }
 
     /// Returns the copy of a version with `each` that still has the index of a place.
