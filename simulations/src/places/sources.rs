@@ -148,7 +148,7 @@ impl<S: Scene> Judged<'_, S> {
                     let is_free = |host| {
                         has_sources_beside(scene, host, &copy.spec, place.spot, |_, it| {
                             it.replica != copy.replica
-                        })
+                        }) && scene.copies_at(&place).all(|(own, it)| own != host || it.workload == **copy)
                     };
                     let has_place_near =
                         near.any(|other| scene.can_run(other, app, service, &place) && is_free(other));
