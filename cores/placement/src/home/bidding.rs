@@ -303,7 +303,14 @@ impl Home {
             for (service, _) in &bidding.wanted {
                 bidding.copies.entry(service.clone()).or_insert_with(|| app.copies_by_cluster(service));
             }
-            for key in bidding.wanted.clone() {
+            // A change during the round may have given a replica a reason to wait.
+            let leaving = app.leaving_mandates();
+            let must_wait = |key: &(ServiceName, u32)| {
+                app.occupied_reason(key, &leaving).is_some()
+                    || app.replicas.get(key).is_some_and(|entry| app.awaits_wave(key, entry))
+            };
+            let ready: Vec<_> = bidding.wanted.iter().filter(|key| !must_wait(key)).cloned().collect();
+            for key in ready {
                 let before = self.app(uid).and_then(|app| app.cluster_of(&key)).cloned();
                 self.note_bids_for_move(now, uid, &key, &bidding);
                 self.decide_replica(now, uid, &key, &bidding, out);

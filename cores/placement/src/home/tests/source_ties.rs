@@ -254,6 +254,22 @@ fn fence_replica_of_a_source_waits_for_the_counted_one_that_may_have_it() {
 }
 
 #[test]
+fn bids_from_before_a_change_of_each_do_not_start_a_second_reader() {
+    let mut sites = Sites::with(&[(EAST, "a")]);
+    sites.apply(reader(1));
+    sites.set(WEST, "a", Fresh);
+    sites.run(1);
+    sites.mute = vec![EAST];
+    sites.apply(reader(2));
+    sites.apply(per_source());
+    sites.run(3);
+    assert_eq!(sites.places(), [(0, EAST, "a")]);
+    sites.mute.clear();
+    sites.run(5);
+    assert_eq!(Vec::from_iter(sites.copies.keys()), [&1]);
+}
+
+#[test]
 fn sources_beyond_the_limit_get_no_replica_and_one_event() {
     let mut sites = Sites::with(&[]);
     sites.mute = vec![EAST, WEST, NORTH];
