@@ -30,6 +30,7 @@ use super::budget::{Budget, Candidate, Health, Slot, Unproven};
 use super::constraints::leaders_of;
 use super::progress::AwaitedCopy;
 use super::source_ties::idle_record;
+use super::sources::Supply;
 use super::waves::{Clearance, KEEP_VERSION};
 use super::{
     App, Home, HomeMandate, HomeOutput, HomeRecord, HomeReplica, Mark, RolloutWait, Scope, ServiceSpec,
@@ -257,9 +258,14 @@ impl Planner<'_> {
         let is_off = !is_reachable && app.has_waves(service);
         let awaits_wave = matches!(clearance, Clearance::Withheld(_))
             && (!home.is_leaving(held) || held.is_broken(&service.spec));
+        // A job that has ended reports no loss of its source. It keeps its pick, by which it asks for another cluster.
+        let awaits_source = held.phase == Some(RunPhase::Finished)
+            && held.supply == Supply::Elsewhere
+            && app.replica(&service.name, index).is_some_and(|entry| entry.waiting.is_some());
 
         if let Some(pick) = pick
             && !is_off
+            && !awaits_source
             && !awaits_wave
         {
             let is_stuck = self.is_update_stuck(index, held);

@@ -144,11 +144,20 @@ fn rollout_passes_over_a_replica_without_its_source_and_reaches_it_later() {
 
 #[test]
 fn rollout_passes_over_a_replica_whose_source_is_only_in_a_cluster_that_refuses_it() {
-    let mut sites = serving(&[(EAST, "a"), (EAST, "b")]);
+    passes_over_a_refused_replica(per_source(), RunPhase::Ready);
+    let mut job = per_source();
+    job.services[0].spec.restart = RestartPolicy::Never;
+    passes_over_a_refused_replica(job, RunPhase::Finished);
+}
+
+fn passes_over_a_refused_replica(mut next: AppSpec, phase: RunPhase) {
+    let mut sites = Sites::with(&[(EAST, "a"), (EAST, "b")]);
+    sites.phase = phase;
+    sites.apply(next.clone());
+    sites.run(1);
     sites.full = vec![WEST];
     sites.set(EAST, "a", Stale);
     sites.set(WEST, "a", Fresh);
-    let mut next = per_source();
     next.services[0].spec.resources.cpu = MilliCpu(20);
     sites.apply(next);
     sites.run(30);

@@ -45,6 +45,8 @@ pub(super) struct Sites {
     /// The leaders that refuse every bid.
     pub(super) full: Vec<MemberId>,
     pub(super) hold: SourceHold,
+    /// The phase of every copy.
+    pub(super) phase: RunPhase,
     /// A change to the facts of every node.
     pub(super) adjust_node: fn(&mut NodeFacts),
     /// A change to every node's report on its sources.
@@ -65,6 +67,7 @@ impl Sites {
             mute: Vec::new(),
             full: Vec::new(),
             hold: SourceHold::NoPlace,
+            phase: RunPhase::Ready,
             adjust_node: |_| (),
             adjust_report: |_| (),
             copies: BTreeMap::new(),
@@ -191,7 +194,7 @@ impl Sites {
             generation,
             node: NodeName::new("n").unwrap(),
             token: Token { term, mandate, attempt: Attempt(1), ..Token::default() },
-            run: RunPhase::Ready,
+            run: self.phase,
             leaving: DrainOutlook::NotDraining,
             number: next_report_number(),
             uplink: Default::default(),
@@ -203,6 +206,7 @@ impl Sites {
             reason: "held".into(),
         };
         let is_due = lost_since.is_some_and(|since| self.fixture.now.since(since) >= SETTLE);
+        let is_due = is_due && self.phase == RunPhase::Ready;
         let mut fields = if is_due { Extensions::of(&without) } else { Extensions::NONE };
         fields.set(&ServedSource { id: source }).unwrap();
         self.fixture.receive(lead, accepted.with_fields(fields))
