@@ -65,11 +65,6 @@ pub(super) struct LearningNode {
     evicted: BTreeMap<u64, u64>,
 }
 
-/// Returns `true` for the report with which an eviction begins.
-pub(crate) fn is_eviction(input: &LedgerInput) -> bool {
-    matches!(input, LedgerInput::Runtime { fact: RuntimeFact::Leaving, .. })
-}
-
 fn empty_book() -> Book {
     Book::new(HOUR_MS, Book::AGENT_PROFILES_MAX)
 }

@@ -1,10 +1,12 @@
 //! Learning in a schedule: the shell between [`Learning`] and the cores.
 
 use codeco_placement::election::elector::ElectorInput;
+use codeco_placement::ledger::{LedgerInput, RuntimeFact};
 
 use super::orders::NAMES;
 use crate::engine::invariant::Violation;
 use crate::operations::{Environment, Weather};
+use crate::oracles::StopCause;
 use crate::schedules::environment::{FIRST_HOME, SECOND_HOME};
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
@@ -53,7 +55,8 @@ impl World {
         let inputs = learning.tend(node, agent, &mut host.runtime, moment, &mut self.shared.drawn)?;
         for input in inputs {
             self.log.line(self.now, format_args!("{:?} learns {input:?}", self.nodes[node].config.id));
-            if usage::is_eviction(&input) {
+            if let LedgerInput::Runtime { replica, token, fact: RuntimeFact::Leaving } = &input {
+                self.shared.oracles.history.note_cause(replica, *token, StopCause::Preempted);
                 self.note_disturbance();
             }
             self.feed_ledger(node, input)?;
