@@ -131,7 +131,7 @@ impl Home {
         let Some(app) = self.apps.get(&uid) else { return };
         let (mut wanted, mut blocked, mut judged) = (Vec::new(), Vec::new(), Vec::new());
         let recheck = Micros(self.stretched(RETRY_MAX).0 / 10);
-        let leaving = app.leaving_mandates();
+        let leaving = self.leaving_mandates(app);
         // A lead does not answer larger requests.
         for key in self.due_replicas(app, now).take(REPLICAS_PER_APP_MAX as usize) {
             let reason = self.wait_reason(now, app, key).or_else(|| app.occupied_reason(key, &leaving));
@@ -304,7 +304,8 @@ impl Home {
                 bidding.copies.entry(service.clone()).or_insert_with(|| app.copies_by_cluster(service));
             }
             // A change during the round may have given a replica a reason to wait.
-            let leaving = app.leaving_mandates();
+            let Some(app) = self.app(uid) else { continue };
+            let leaving = self.leaving_mandates(app);
             let must_wait = |key: &(ServiceName, u32)| {
                 app.occupied_reason(key, &leaving).is_some()
                     || app.replicas.get(key).is_some_and(|entry| app.awaits_wave(key, entry))

@@ -159,18 +159,6 @@ impl App {
         (0..counted).chain(pinned.map(|(index, _)| index))
     }
 
-    /// Returns the mandates that are on their way out, of the services that never run twice in one place.
-    pub(super) fn leaving_mandates(&self) -> Vec<(&(ServiceName, u32), &HomeMandate)> {
-        let is_exclusive = |spec: &WorkloadSpec| {
-            (spec.partition == PartitionPolicy::Fence || spec.is_job())
-                && Rule::PlaceAwaitsItsCopy.is_enabled()
-        };
-        let services =
-            self.spec.services.iter().filter(|it| it.spec.each().is_some() && is_exclusive(&it.spec));
-        let mandates = services.flat_map(|service| self.mandates_of(&service.name));
-        mandates.filter(|((service, index), held)| held.recalling || !self.wants(service, *index)).collect()
-    }
-
     /// Returns the reason why a pinned replica waits, if one of the `leaving` copies is in its place. That copy has
     /// another index only after a change of `each`.
     pub(super) fn occupied_reason(
@@ -185,7 +173,7 @@ impl App {
         let is_in_place =
             |held: &HomeMandate| held.cluster == *cluster && node.is_none_or(|it| held.node() == Some(it));
         let ((service, index), _) =
-            leaving.iter().find(|(other, held)| other.0 == key.0 && is_in_place(held))?;
+            leaving.iter().find(|(other, held)| other.0 == key.0 && *other != key && is_in_place(held))?;
         Some(format!("waits until {service}-{index}, an earlier replica in its place, has stopped"))
     }
 
@@ -242,6 +230,31 @@ impl App {
 }
 
 impl Home {
+    /// Returns the mandates that are on their way out, of the services that never run twice in one place. Lost ones
+    /// count once their cluster is back, because their copies may not have stopped yet.
+    pub(super) fn leaving_mandates<'a>(
+        &self,
+        app: &'a App,
+    ) -> Vec<(&'a (ServiceName, u32), &'a HomeMandate)> {
+        let is_exclusive = |spec: &WorkloadSpec| {
+            (spec.partition == PartitionPolicy::Fence || spec.is_job())
+                && Rule::PlaceAwaitsItsCopy.is_enabled()
+        };
+        let mut leaving = Vec::new();
+        for service in
+            app.spec.services.iter().filter(|it| it.spec.each().is_some() && is_exclusive(&it.spec))
+        {
+            let name = &service.name;
+            for (key, entry) in app.replicas.range((name.clone(), 0)..=(name.clone(), u32::MAX)) {
+                let is_wanted = app.wants(name, key.1);
+                let current = entry.mandate.iter().filter(|held| held.recalling || !is_wanted);
+                let lost = entry.lost.iter().filter(|held| self.is_reachable(&held.cluster));
+                leaving.extend(current.chain(lost).map(|held| (key, held)));
+            }
+        }
+        leaving
+    }
+
     /// Returns `true` if any service has one replica per node, or has needs.
     #[must_use]
     pub fn wants_nodes(&self) -> bool {

@@ -301,3 +301,17 @@ fn pinned_replica_that_is_reported_on_another_node_starts_anew_on_its_own() {
     fleet.run(3);
     assert_eq!(fleet.each(|held| held.node.to_string()), ["n"]);
 }
+
+#[test]
+fn pinned_fence_replica_waits_for_a_lost_copy_in_its_cluster() {
+    let mut fleet = Fleet::running(2, manifest(1, "replicas: 1, lostAfter: 5s"));
+    fleet.disconnect(0);
+    fleet.run(60);
+    fleet.mute = vec![0];
+    fleet.clusters[0].reachable = true;
+    fleet.feed(HomeInput::Clusters(fleet.clusters.clone()));
+    fleet.apply(manifest(1, "each: cluster, partitionPolicy: fence"));
+    fleet.run(2);
+    let waiting = fleet.app().replicas.values().filter_map(|entry| entry.waiting.as_deref());
+    assert_eq!(Vec::from_iter(waiting), ["waits until s-0, an earlier replica in its place, has stopped"]);
+}
