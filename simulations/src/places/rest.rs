@@ -122,8 +122,8 @@ impl<S: Scene> Judged<'_, S> {
         // A blocked place uses up the budget or fails its wave, and so holds up the others.
         let is_held_up = awaits_group
             || is_blocked
-            // The next copy of such a replica fits nowhere, and its home cannot tell that it should go.
-            || copies.iter().any(|(host, it)| !scene.is_selected(*host, service) && may_stay(*host, it))
+            // Its source is stale in every selected cluster, so its next copy fits nowhere.
+            || copies.iter().any(|(host, it)| !scene.is_selected(*host, service) && self.keeps_lost_source(*host, it))
             || copies.iter().any(|(host, it)| self.is_kept_from_following(*host, it))
             || self.oracles.runs.has_failed(uid, service)
             || (is_converting && service.max_unavailable == 0);
