@@ -19,6 +19,7 @@ use codeco_protocol::token::MandateId;
 use codeco_protocol::workload::WorkloadSpec;
 use serde_json::Value;
 
+use super::data_versions::DataVersions;
 use super::{
     App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, PlanAction, PlanEntry,
     ServiceSpec,
@@ -136,11 +137,15 @@ impl ServiceSpec {
 impl App {
     /// Notes the services that have data in the specification that was just applied.
     pub(super) fn track_versions_with_data(&mut self) {
-        let with_data = self.spec.services.iter().filter(|service| service.spec.local_data().is_some());
-        let since = |service: &ServiceSpec| {
-            self.data_since.get(&service.name).copied().unwrap_or(service.spec.generation)
-        };
-        self.data_since = with_data.map(|service| (service.name.clone(), since(service))).collect();
+        self.data_versions.retain(|name, _| self.spec.services.iter().any(|service| service.name == *name));
+        for service in &self.spec.services {
+            let generation = service.spec.generation;
+            if service.spec.local_data().is_some() {
+                self.data_versions.entry(service.name.clone()).or_default().note_with_data(generation);
+            } else if let Some(versions) = self.data_versions.get_mut(&service.name) {
+                versions.note_without_data(generation);
+            }
+        }
     }
 
     /// Returns `true` if a mandate's lead gives the replica back without regard to its data: the service has no volumes
@@ -150,10 +155,11 @@ impl App {
         let running = held.filter(|held| held.id == mandate).and_then(HomeMandate::reported_generation);
         // A home that has restarted knows only that the present version has them.
         let present = self.service(&replica.service).filter(|service| service.spec.local_data().is_some());
-        let since = self.data_since.get(&replica.service).or(present.map(|service| &service.spec.generation));
+        let since = self.data_versions.get(&replica.service).and_then(DataVersions::since);
+        let since = since.or(present.map(|service| service.spec.generation));
         since.is_none_or(|since| {
             running.is_some_and(|running| {
-                running < *since && !self.is_last_good_with_data(&replica.service, running)
+                running < since && !self.is_last_good_with_data(&replica.service, running)
             })
         })
     }
@@ -314,7 +320,7 @@ impl Home {
         let service = app
             .service(&replica.service)
             .filter(|service| app.is_up_to_date_in(service, cluster, generation));
-        let had_data = app.data_since.get(&replica.service).is_some_and(|since| generation >= *since)
+        let had_data = app.data_versions.get(&replica.service).is_some_and(|it| it.contains(generation))
             || app.is_last_good_with_data(&replica.service, generation);
         let has_data =
             service.map(|service| service.spec.local_data().is_some()).or(had_data.then_some(true));

@@ -22,6 +22,7 @@ mod colocation;
 mod constraints;
 mod contact;
 mod data;
+mod data_versions;
 mod deselection;
 mod dispatch;
 mod failed_filters;
@@ -364,8 +365,8 @@ pub struct App {
     overrides: BTreeMap<ServiceName, overrides::Overrides>,
     /// The services of `spec` that are scaled.
     ranges: BTreeMap<ServiceName, ranges::Range>,
-    /// For each service with data, the generation from which all its versions are known to have had some.
-    data_since: BTreeMap<ServiceName, u64>,
+    /// The generations with volumes, for the services that have had any.
+    data_versions: BTreeMap<ServiceName, data_versions::DataVersions>,
     /// True if the application was created while its home did not know the time.
     is_undated: bool,
     /// The epoch numbers of the undated rivals to which the application never gives way.

@@ -602,7 +602,7 @@ impl App {
             restored: std::collections::BTreeMap::new(),
             overrides: std::collections::BTreeMap::new(),
             ranges: std::collections::BTreeMap::new(),
-            data_since: std::collections::BTreeMap::new(),
+            data_versions: std::collections::BTreeMap::new(),
             is_undated: false,
             outranked: std::collections::BTreeSet::new(),
             last_complete: None,

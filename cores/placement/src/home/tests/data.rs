@@ -391,6 +391,18 @@ fn last_good_version_has_data_although_a_later_one_had_no_volumes() {
 }
 
 #[test]
+fn copy_has_data_although_a_version_without_volumes_came_before_it_was_ready() {
+    let mut fixture = Fixture::new();
+    let asked = fixture.apply(with_claim(1, DataPolicy::Stay));
+    fixture.answer_bids(&asked, EAST);
+    fixture.report_accepted_as(EAST, 0, 1, RunPhase::Starting);
+    fixture.apply(app(1, 100));
+    fixture.report_accepted(EAST, 0, 1);
+    fixture.apply(with_claim(1, DataPolicy::Stay));
+    assert!(fixture.home.replica_mut(&replica(0)).unwrap().has_data_in(&cluster(EAST)));
+}
+
+#[test]
 fn restarted_home_remembers_that_the_version_before_a_change_had_volumes() {
     let mut fixture = Fixture::with_data(DataPolicy::Stay);
     fixture = Fixture::from_journal(fixture.journal);
@@ -399,7 +411,7 @@ fn restarted_home_remembers_that_the_version_before_a_change_had_volumes() {
     fixture.advance(Micros::from_secs(10));
     assert_eq!(fixture.home.app(AppUid(1)).unwrap().generation, 1);
     fixture.apply(changed);
-    assert_eq!(fixture.home.app(AppUid(1)).unwrap().data_since[&replica(0).service], 1);
+    assert_eq!(fixture.home.app(AppUid(1)).unwrap().data_versions[&replica(0).service].since(), Some(1));
 }
 
 #[test]
