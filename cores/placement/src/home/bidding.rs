@@ -407,6 +407,7 @@ impl Home {
         entry.roll_call_done |= ends_roll_call;
         entry.growth = growth.map(Box::new);
         entry.is_sourceless = is_sourceless;
+        entry.note_missing_label(&reasons);
         let Some(cluster) = chosen.and_then(|name| ClusterName::new(name).ok()) else {
             let mut reason = feasibility::explain(&requests, &reasons);
             if let Some(cluster) = entry.growing_cluster(now) {

@@ -11,7 +11,7 @@
 //! specification whenever the copy is outdated.
 
 use codeco_protocol::ids::{ClusterName, ServiceName};
-use codeco_protocol::messages::DrainOutlook;
+use codeco_protocol::messages::{DrainOutlook, FilterReason};
 
 use super::pins::Absence;
 use super::source_census::SourceClaim;
@@ -28,6 +28,17 @@ pub(super) enum LabelOwner {
 }
 
 impl HomeReplica {
+    /// Notes the label that the replica's own node lacks, if that is the only reason for which a bid was refused.
+    pub(super) fn note_missing_label(&mut self, reasons: &[(String, FilterReason)]) {
+        let is_pinned_to_node = self.pin.as_ref().is_some_and(|pin| pin.node.is_some());
+        if is_pinned_to_node
+            && let Some(held) = &mut self.mandate
+            && let [(_, FilterReason::Label { key, value })] = reasons
+        {
+            held.missing_label = Some(Box::new((key.clone(), value.clone())));
+        }
+    }
+
     /// Returns `true` if the rollout of the service's newest generation has taken this replica from its
     /// place.
     pub(super) fn was_deselected(&self, service: &ServiceSpec) -> bool {
@@ -45,7 +56,13 @@ impl Home {
             return Some(owner);
         }
         let pin = entry.pin.as_ref()?;
-        self.mismatch_at(service, &pin.cluster, self.node_of(pin))
+        let node = self.node_of(pin);
+        // An agent sees only its own cluster's nodes, and learns of the others' labels from their leaders.
+        let missing_label = entry.mandate.as_ref().and_then(|held| held.missing_label.as_deref());
+        if node.is_none() && missing_label.is_some_and(|label| service.node_selector.contains(label)) {
+            return Some(LabelOwner::Place);
+        }
+        self.mismatch_at(service, &pin.cluster, node)
     }
 
     /// Returns the owner of the labels that keep a service from a cluster, or from one of its nodes.

@@ -158,6 +158,8 @@ pub struct HomeMandate {
     pub leaving: DrainOutlook,
     /// The lead's reason for neither starting nor replacing the copy, for users.
     pub waits_for: Option<WaitsFor>,
+    /// A label that the lead has found missing on the node to which the replica is pinned.
+    missing_label: Option<Box<(String, String)>>,
     /// The permission to replace the copy, while it is the copy's turn in a rollout.
     pub rolling: Option<Pick>,
     /// The time at which a permission to stop the copy was withdrawn, while its lead may still have used it.
@@ -211,6 +213,7 @@ impl HomeMandate {
             phase: None,
             leaving: DrainOutlook::NotDraining,
             waits_for: None,
+            missing_label: None,
             rolling: None,
             silence_limit: None,
             stop_grace: Micros(0),

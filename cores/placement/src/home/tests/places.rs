@@ -274,6 +274,27 @@ fn replica_of_a_node_raises_no_warning_if_the_lead_is_the_first_to_report_the_dr
 }
 
 #[test]
+fn leader_tells_a_home_that_a_node_which_it_cannot_see_is_deselected() {
+    let is_deselected_after = |key: &str| {
+        let mut fixture = placed_on_each_node("");
+        fixture.feed(HomeInput::Nodes(Vec::new()));
+        let mut spec = fixture.home.app(AppUid(1)).unwrap().spec.clone();
+        spec.services[0].node_selector = vec![("disk".to_owned(), "ssd".to_owned())];
+        fixture.apply(spec);
+        let held = fixture.home.replica_mut(&replica(0)).unwrap().mandate.as_mut().unwrap();
+        held.leaving = DrainOutlook::MustLeaveCluster;
+        fixture.home.agenda.wake(AppUid(1));
+        let sent = fixture.advance(Micros::from_secs(1));
+        refuse_on_each_node(&mut fixture, sent, FilterReason::Label { key: key.into(), value: "ssd".into() });
+        let app = fixture.home.app(AppUid(1)).unwrap();
+        let entry = app.replica(&replica(0).service, 0).unwrap();
+        fixture.home.awaits_removal(app, &app.spec.services[0], entry)
+    };
+    assert!(is_deselected_after("disk"));
+    assert!(!is_deselected_after("label-of-an-earlier-version"));
+}
+
+#[test]
 fn unreachable_node_keeps_its_replica_until_it_is_renamed_or_forgotten() {
     let mut fleet = Fleet::running(1, manifest(1, "replicas: 0"));
     assert!(!fleet.home.wants_nodes());
