@@ -265,7 +265,7 @@ impl Home {
         app.mandates_of(&service.name).any(|(_, held)| {
             self.is_serving(held)
                 && app.running_generation(service, held) >= Some(newest)
-                && app.unchanged_since(service, &held.cluster) >= newest
+                && !app.is_spared(service, &held.cluster)
         })
     }
 

@@ -163,6 +163,11 @@ impl App {
         self.track(service, cluster).map_or(service.spec.generation, |track| track.since)
     }
 
+    /// Returns `true` if an override hides the newest change from a cluster, whose copies then say nothing about it.
+    pub(super) fn is_spared(&self, service: &ServiceSpec, cluster: &ClusterName) -> bool {
+        self.unchanged_since(service, cluster) < service.spec.generation
+    }
+
     /// Returns the workload of a service in a cluster.
     pub(super) fn workload_in(&self, service: &ServiceSpec, cluster: &ClusterName) -> WorkloadSpec {
         match self.overrides.get(&service.name) {

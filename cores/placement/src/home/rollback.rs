@@ -107,8 +107,7 @@ impl App {
         let mut due = Vec::new();
         for service in self.spec.services.iter().filter(|service| self.has_tracks(service)) {
             let reverted = self.mandates_of(&service.name).filter(|(_, held)| {
-                self.unchanged_since(service, &held.cluster) == service.spec.generation
-                    && self.unconfirmed_rollback(service, held).is_some()
+                !self.is_spared(service, &held.cluster) && self.unconfirmed_rollback(service, held).is_some()
             });
             due.extend(reverted.map(|(key, _)| key.clone()));
         }

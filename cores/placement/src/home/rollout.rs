@@ -226,8 +226,7 @@ impl Planner<'_> {
         }
         // A failed job will never serve, so it must not use up the budget. It stays `unproven`.
         let is_serving = home.is_serving(held) || service.has_failed(held);
-        // A copy whose workload this generation has not changed says nothing about it.
-        let is_spared = app.unchanged_since(service, &held.cluster) < newest;
+        let is_spared = app.is_spared(service, &held.cluster);
         budget.is_proven |= is_serving && running >= Some(newest) && !is_spared;
 
         let is_only_in_drained_cluster =

@@ -124,16 +124,19 @@ impl Mandate {
         (self.epoch, self.mandate, &self.spec) == (other.epoch, other.mandate, &other.spec)
     }
 
+    fn awaits_data(&self) -> bool {
+        self.data.is_awaited && self.stage == Stage::Idle
+    }
+
     /// Returns the node with the data that the replica waits for, if it does.
     #[must_use]
     pub fn awaited_node(&self) -> Option<NodeId> {
-        let is_waiting = self.data.is_awaited && self.stage == Stage::Idle;
-        self.data_node().filter(|_| is_waiting).map(|node| node.id)
+        if self.awaits_data() { self.data_node().map(|node| node.id) } else { None }
     }
 
     /// Returns the data that the replica waits for, if it does.
     pub(super) fn awaited_data(&self) -> Option<DataOnNode> {
-        (self.data.is_awaited && self.stage == Stage::Idle).then(|| self.data.describe())?
+        if self.awaits_data() { self.data.describe() } else { None }
     }
 
     /// Returns the report to the home for a replica that waits for its data. Its token names no copy. Without it

@@ -222,7 +222,7 @@ impl Home {
         let needs_proof =
             has_last_good || sites.values().any(Survey::has_work) || app.has_unplaced_replica(service);
         let is_proof = |(cluster, site): (&&ClusterName, &Survey)| {
-            let is_spared = app.unchanged_since(service, cluster) < service.spec.generation;
+            let is_spared = app.is_spared(service, cluster);
             site.serving > 0 && (site.is_changed || !is_interrupted) && !(is_spared && needs_proof)
         };
         sites.iter().any(is_proof) || (app.count_wanted(service) == 0 && !is_interrupted)

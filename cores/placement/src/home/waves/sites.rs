@@ -156,7 +156,7 @@ impl Home {
             }
         }
         for (cluster, site) in &mut sites {
-            site.is_changed = app.unchanged_since(service, cluster) >= service.spec.generation;
+            site.is_changed = !app.is_spared(service, cluster);
             site.is_reachable = self.clusters.get(*cluster).is_some_and(|facts| facts.reachable);
         }
         sites
