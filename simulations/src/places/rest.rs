@@ -122,6 +122,7 @@ impl<S: Scene> Judged<'_, S> {
         // A blocked place uses up the budget or fails its wave, and so holds up the others.
         let is_held_up = awaits_group
             || is_blocked
+            || standings.iter().any(|(it, place)| *it == Standing::Missing && rollout.is_some() && self.is_tied_to_closed_node(place))
             // Its source is stale in every selected cluster, so its next copy fits nowhere.
             || copies.iter().any(|(host, it)| !scene.is_selected(*host, service) && self.keeps_lost_source(*host, it))
             || copies.iter().any(|(host, it)| self.is_kept_from_following(*host, it))
@@ -346,23 +347,25 @@ impl<S: Scene> Judged<'_, S> {
         own.map(|(_, mandate)| mandate).filter(move |it| !self.is_up_to_date(cluster, &it.spec))
     }
 
-    /// Returns `true` if a replica's earlier version cannot start, because the node with its data is cordoned.
-    fn is_tied_to_closed_node(&self, index: u32) -> bool {
-        let Self { scene, app, service, .. } = *self;
-        let replica = ReplicaId { app: app.spec.context.uid, service: service.name.clone(), index };
-        (0..scene.cluster_count()).any(|cluster| {
-            let mandate = scene.lead(cluster).and_then(|lead| mandate_of(lead, &replica));
-            let node =
-                mandate.filter(|it| !self.is_up_to_date(cluster, &it.spec)).and_then(Mandate::data_node);
-            let host = node.and_then(|node| scene.host_of(node.id));
-            host.is_some_and(|host| scene.maintenance_of(host) != Some(Maintenance::Open))
+    /// Returns `true` if a replica's earlier version cannot start, because the node with its data is cordoned or full.
+    fn is_tied_to_closed_node(&self, place: &Place) -> bool {
+        let Spot::Index(index) = place.spot else { return false };
+        let replica = ReplicaId { app: place.app, service: place.service.clone(), index };
+        (0..self.scene.cluster_count()).any(|cluster| {
+            let Some(held) = self.scene.lead(cluster).and_then(|it| mandate_of(it, &replica)) else {
+                return false;
+            };
+            let earlier = ServiceSpec { spec: held.spec.clone(), ..self.service.clone() };
+            let host = held.data_node().and_then(|node| self.scene.host_of(node.id));
+            !self.is_up_to_date(cluster, &held.spec)
+                && host.is_some_and(|host| !self.scene.can_run(host, self.app, &earlier, place))
         })
     }
 
     /// Returns `true` if a place has a replica of an earlier version that only its update could start.
     fn has_outdated_mandate(&self, place: &Place) -> bool {
         match place.spot {
-            Spot::Index(index) => self.is_tied_to_closed_node(index),
+            Spot::Index(_) => self.is_tied_to_closed_node(place),
             Spot::Source(..) => (0..self.scene.cluster_count())
                 .flat_map(|cluster| self.outdated_mandates(cluster))
                 .any(|mandate| super::sources::spot_of(&mandate.spec) == place.spot),
