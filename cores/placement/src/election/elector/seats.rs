@@ -13,6 +13,8 @@ pub(super) struct Seat {
     pub(super) standing: Standing,
     /// True if its vote binds it now.
     pub(super) answers: bool,
+    /// True if it has stored every committed record.
+    pub(super) is_caught_up: bool,
     /// True if its node has reported and is neither lost nor gone.
     pub(super) is_present: bool,
     /// True if it is due for replacement, for its long silence or its lost journal.
@@ -73,7 +75,9 @@ impl Seats {
     }
 
     fn keeps_majority_without(&self, seat: &Seat) -> bool {
-        let answering = 1 + self.others.iter().filter(|other| other.answers && *other != seat).count();
+        // A vote binds for a while after its voter has died, so a missed record is the earlier sign.
+        let is_alive = |other: &&Seat| other.answers && other.is_caught_up;
+        let answering = 1 + self.others.iter().filter(is_alive).filter(|other| *other != seat).count();
         2 * answering > self.others.len()
     }
 
@@ -117,7 +121,14 @@ mod tests {
 
     fn seat(member: u128, standing: Standing) -> Seat {
         let voter = Voter { member: MemberId(member), incarnation: Incarnation(1) };
-        Seat { voter, standing, answers: true, is_present: standing != Gone, is_lost: false }
+        Seat {
+            voter,
+            standing,
+            answers: true,
+            is_caught_up: true,
+            is_present: standing != Gone,
+            is_lost: false,
+        }
     }
 
     fn seats(own: Standing, others: &[Seat]) -> Seats {
@@ -142,6 +153,12 @@ mod tests {
         assert_eq!(seats(Staying, &[gone, late]).next_step(None), None);
         let absent = Seat { is_present: false, ..late };
         assert_eq!(seats(Staying, &[gone, absent]).next_step(None), Some(Step::Remove(absent)));
+    }
+
+    #[test]
+    fn gone_voter_stays_while_it_alone_confirms_the_records() {
+        let just_failed = Seat { is_caught_up: false, ..seat(3, Staying) };
+        assert_eq!(seats(Staying, &[seat(2, Gone), just_failed]).next_step(None), None);
     }
 
     #[test]
