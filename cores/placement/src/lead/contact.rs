@@ -170,14 +170,7 @@ impl Lead {
         for replica in expired {
             let Some(m) = self.mandates.get_mut(&replica) else { continue };
             m.holds.suspended = true;
-            // If only the outgoing copy (the one being replaced) runs, make it the current one, so that it is
-            // closed below.
-            if !m.stage.may_run()
-                && let Some(outgoing) = m.change.outgoing.take()
-            {
-                m.stage.close();
-                m.stage.adopt(outgoing.placement);
-            }
+            m.return_to_outgoing_to_stop();
             let has_copy_to_stop = m.stage.close();
             m.placed.next_send = now;
             if m.holds.unconfirmed {

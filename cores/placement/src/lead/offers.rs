@@ -463,14 +463,7 @@ impl Lead {
             }
             return;
         }
-        if !m.stage.may_run()
-            && let Some(outgoing) = m.change.outgoing.take()
-        {
-            // The outgoing copy (the one being replaced) was to serve until its successor was ready; now it
-            // just has to stop.
-            m.stage.close();
-            m.stage.adopt(outgoing.placement);
-        }
+        m.return_to_outgoing_to_stop();
         if m.stage.close() {
             m.placed.next_send = now;
         // No attempt is open. Hand back only if no unseen copy can be running: on an unreported node, without

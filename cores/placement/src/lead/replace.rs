@@ -484,23 +484,14 @@ impl Lead {
         m.search.cause = Cause::Placed;
         m.search.destination = None;
         m.holds.on_missing_node = false;
-        m.placed.generation = outgoing.generation;
-        // Only servers without a lease overlap.
-        m.placed.fenced = false;
-        m.placed.job = None;
-        m.placed.resources = outgoing.resources;
-        m.placed.requested = outgoing.requested;
-        m.placed.channels = outgoing.channels;
-        m.placed.ports = outgoing.ports;
-        m.placed.sharing = outgoing.sharing;
-        m.set_sources(outgoing.sources);
+        let Placement { node, token, .. } = outgoing.placement;
+        m.restore_placed(outgoing);
         if !m.placed.sources.is_empty() {
             self.following.look_soon();
         }
         m.search.idle_since = None;
         m.search.refused.clear();
         m.search.next_try = now + RETRY.max(m.pause_after_rejections());
-        let Placement { node, token, .. } = outgoing.placement;
         m.placed.run = self
             .members
             .get(&node)
@@ -627,6 +618,32 @@ impl Mandate {
         }
         (self.placed.run, self.placed.run_order) = (run, order);
         true
+    }
+
+    /// Describes the outgoing copy as the current one again, so that it keeps its ports, sources and resources.
+    fn restore_placed(&mut self, outgoing: OutgoingCopy) {
+        self.placed.generation = outgoing.generation;
+        // Only servers without a lease overlap.
+        self.placed.fenced = false;
+        self.placed.job = None;
+        self.placed.resources = outgoing.resources;
+        self.placed.requested = outgoing.requested;
+        self.placed.channels = outgoing.channels;
+        self.placed.ports = outgoing.ports;
+        self.placed.sharing = outgoing.sharing;
+        self.set_sources(outgoing.sources);
+    }
+
+    /// Makes the outgoing copy the current one if no other may run, so that closing the stage stops it.
+    pub(super) fn return_to_outgoing_to_stop(&mut self) {
+        if !self.stage.may_run()
+            && let Some(outgoing) = self.change.outgoing.take()
+        {
+            self.stage.close();
+            if self.stage.adopt(outgoing.placement) {
+                self.restore_placed(outgoing);
+            }
+        }
     }
 
     /// Returns the node planned for the next copy. The plan applies only while the outgoing copy serves;

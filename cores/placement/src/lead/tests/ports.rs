@@ -74,6 +74,19 @@ fn outdated_copy_keeps_its_port_until_it_has_stopped() {
     assert_eq!(place(&mut harness, 1, WEB), None);
 }
 
+#[test]
+fn old_copy_keeps_its_port_if_a_recall_ends_its_replacement() {
+    let mut harness = lead_of(&[N1, N2], "true");
+    let first = place(&mut harness, 0, WEB).unwrap();
+    let (other, token) = find_reserve(&offer(&mut harness, 0, 2, "")).unwrap();
+    let held = harness.lead.mandates.get(&replica()).unwrap();
+    harness.receive(HOME, M::Recall { epoch: held.epoch, mandate: held.mandate, replica: replica() });
+    harness.send_closed(other, token, ClosedReason::Stopped);
+    assert_eq!(harness.stage().placement().map(|copy| copy.node), Some(first));
+    assert_eq!(place(&mut harness, 1, WEB), Some(other));
+    assert_eq!(place(&mut harness, 2, WEB), None);
+}
+
 /// Asks for bids on the replicas 1 and 2 with this port, and counts those that the leader would take.
 fn count_bids(harness: &mut Harness, port: &str) -> usize {
     let M::Offer { context, mut spec, .. } = harness.offer(1, 1, PartitionPolicy::Autonomous) else {
