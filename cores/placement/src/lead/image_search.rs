@@ -15,7 +15,7 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::images::PULLING_NODE;
-use super::replace::OutgoingCopy;
+use super::outgoing::OutgoingCopy;
 use super::waits::WaitReason;
 use super::{Cause, Lead, LeadOutput, Mandate, Member};
 use crate::ranking::score;

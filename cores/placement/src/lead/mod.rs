@@ -48,6 +48,7 @@ mod names;
 mod node_loads;
 mod offers;
 mod ordered_runs;
+mod outgoing;
 mod outgrown;
 mod placing;
 mod ports;

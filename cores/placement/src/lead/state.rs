@@ -200,7 +200,7 @@ pub(super) struct Replacement {
     /// The home's permission to replace the current copy.
     pub(super) replace: ReplacePolicy,
     /// The copy that serves until the one in `stage` is ready.
-    pub(super) outgoing: Option<replace::OutgoingCopy>,
+    pub(super) outgoing: Option<super::outgoing::OutgoingCopy>,
     /// The earlier of two copies with the same version, as after the return of a lost node.
     pub(super) duplicate: Option<Token>,
     /// The copy whose predecessor was lost with its node while it still served in that copy's place.
