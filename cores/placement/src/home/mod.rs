@@ -187,6 +187,7 @@ pub struct HomeMandate {
     range: Option<RangeReport>,
     /// The progress of its start, if the replica was parked.
     waking: ranges::Waking,
+    spare_move: ranges::SpareMove,
     /// The state of moves to cleaner electricity.
     shift: shifting::Shift,
     /// Set while the lead reports that the copy lacks its source.
@@ -220,6 +221,7 @@ impl HomeMandate {
             token_before_loss: None,
             range: None,
             waking: ranges::Waking::No,
+            spare_move: ranges::SpareMove::No,
             shift: shifting::Shift::default(),
             loss: None,
             supply: sources::Supply::default(),

@@ -67,6 +67,16 @@ pub(super) enum Waking {
     Done,
 }
 
+/// The progress of a parked spare's move to another cluster. Its lead may have started it since the last report that
+/// arrived, and a recall would then stop a serving copy outside the disruption budget. So the home asks first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum SpareMove {
+    No,
+    Asked,
+    /// The lead has answered that the spare is still parked.
+    Confirmed,
+}
+
 impl HomeMandate {
     /// Returns `true` if the lead has reported that the load does not need the replica.
     #[must_use]
@@ -331,6 +341,9 @@ impl Home {
         };
         held.follow_waking();
         let is_parked = held.is_parked();
+        if held.spare_move != SpareMove::No {
+            held.spare_move = if is_parked { SpareMove::Confirmed } else { SpareMove::No };
+        }
         let cluster = held.cluster.clone();
         let Some(entry) = self.replica_mut(replica) else { return };
         let Some(held) = entry.mandate.as_mut().filter(|held| held.id == mandate) else { return };
@@ -343,20 +356,17 @@ impl Home {
         }
     }
 
-    /// Returns `true` for a parked spare that must leave a drained cluster. It has no copy, so it needs no rollout. After
-    /// any other change it follows the replicas that run.
-    pub(super) fn is_spare_drained(
-        &self,
-        app: &App,
-        key: &Key,
-        entry: &HomeReplica,
-        held: &HomeMandate,
-    ) -> bool {
-        entry.is_idle_spare()
-            && entry.pin.is_none()
-            && held.is_parked()
-            && self.drained.contains(&held.cluster)
-            && self.tied_cluster(app, key).is_none()
+    /// Returns the parked spares that must leave drained clusters. They have no copies, so they need no rollout. After
+    /// any other change they follow the replicas that run.
+    fn drained_spares(&self, app: &App, service: &ServiceName) -> Vec<(u32, MandateId)> {
+        let spares = app.entries(service).filter(|(_, entry)| entry.is_idle_spare() && entry.pin.is_none());
+        let assigned = spares.filter_map(|(index, entry)| Some((index, entry.mandate.as_ref()?)));
+        let drained = assigned.filter(|(index, held)| {
+            held.is_parked()
+                && self.drained.contains(&held.cluster)
+                && self.tied_cluster(app, &(service.clone(), *index)).is_none()
+        });
+        drained.map(|(index, held)| (index, held.id)).collect()
     }
 
     /// Brings the ranges up to date, and moves parked spares to the clusters that can use them.
@@ -388,11 +398,10 @@ impl Home {
         let hosts: BTreeSet<ClusterName> = proven.iter().filter(is_open).cloned().collect();
         let vacated = vacated_clusters(app, name);
         let mut sharing = range.sharing.clone();
-        let moving = if service.spec.each().is_none() {
-            sharing.next_moves(now, &holdings, &hosts)
-        } else {
-            Vec::new()
-        };
+        let mut moving = BTreeSet::from_iter(self.drained_spares(app, name));
+        if service.spec.each().is_none() {
+            moving.extend(sharing.next_moves(now, &holdings, &hosts));
+        }
         let is_behind = |held: &HomeMandate| {
             held.is_parked()
                 && proven.contains(&held.cluster)
@@ -402,10 +411,7 @@ impl Home {
             app.mandates_of(name).filter(|(_, held)| is_behind(held)).map(|(key, _)| key.1).collect();
 
         let id = |index| ReplicaId { app: uid, service: name.clone(), index };
-        let mut records: Vec<HomeRecord> = moving
-            .iter()
-            .map(|&(index, mandate)| HomeRecord::Recalling { replica: id(index), mandate })
-            .collect();
+        let mut records = Vec::new();
         let Some(app) = self.apps.get_mut(&uid) else { return };
         for ((_, index), entry) in app.replicas.range_mut((name.clone(), 0)..=(name.clone(), u32::MAX)) {
             entry.end_long_wait_for_room(now);
@@ -415,6 +421,18 @@ impl Home {
             let Some(held) = entry.mandate.as_mut().filter(|_| is_idle) else { continue };
             if held.rolling.is_some() {
                 records.push(HomeRecord::Rolling { replica: id(*index), mandate: held.id, pick: None });
+            }
+            match held.spare_move {
+                _ if held.recalling => {}
+                SpareMove::No if moving.contains(&(*index, held.id)) => {
+                    held.spare_move = SpareMove::Asked;
+                    held.ask_again = BootTime(0);
+                }
+                SpareMove::No | SpareMove::Asked => {}
+                SpareMove::Confirmed => {
+                    held.spare_move = SpareMove::No;
+                    records.push(HomeRecord::Recalling { replica: id(*index), mandate: held.id });
+                }
             }
             if behind.contains(index) {
                 held.ask_again = held.ask_again.min(held.next_send + CATCH_UP);

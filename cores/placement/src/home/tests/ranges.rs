@@ -407,6 +407,17 @@ fn parked_spare_leaves_a_drained_cluster_unless_it_has_data_there() {
 }
 
 #[test]
+fn drain_does_not_recall_a_spare_whose_start_the_home_has_missed() {
+    let mut sites = Sites::with(2, scaled(2, 6));
+    let woken = sites.spares_in(0)[0];
+    sites.held.get_mut(&woken).unwrap().is_parked = false;
+    sites.refusing.insert(1);
+    sites.drain(0);
+    assert_eq!(sites.held.get(&woken).map(|held| held.site), Some(0));
+    assert!(sites.spares_in(0).is_empty());
+}
+
+#[test]
 fn home_whose_journal_is_behind_the_leads_still_sets_the_terms() {
     let mut sites = Sites::with(1, scaled(1, 3));
     sites.held.get_mut(&1).unwrap().terms.as_mut().unwrap().version = 7;
