@@ -46,6 +46,7 @@ mod members;
 mod move_history;
 mod names;
 mod node_loads;
+mod offer_order;
 mod offers;
 mod ordered_runs;
 mod outgoing;

@@ -234,6 +234,11 @@ impl Lead {
         let is_change = self.mandates.get(&replica).is_some_and(|held| {
             offer.spec.generation > held.spec.generation || offer.context.namespace != held.context.namespace
         });
+        let Some(mandate) = self.mandates.get_mut(&replica) else { return };
+        // The home has withdrawn the permission for an update to a version that it has since replaced.
+        let is_overtaken = offer.spec.generation > mandate.spec.generation
+            && mandate.reporting.offers.is_overtaken(now, offer.spec.generation);
+        mandate.reporting.offers.note(now, offer.spec.generation);
         if let Some(rule) = is_change.then(|| self.reason_against_offer(&offer)).flatten() {
             out.push(LeadOutput::Note(LeadNote::ChangeRefused(replica.clone(), rule)));
             return self.report_to_home(now, &replica, out);
@@ -247,7 +252,7 @@ impl Lead {
         let current_token = mandate.current_copy().map(|p| p.token);
         // One that comes without this lead's version is only for a move, and ends when the home sees no need for that.
         let has_cause = must_leave || offer.spec.generation >= mandate.spec.generation;
-        let replace = if offer.permission.1 == current_token && has_cause {
+        let replace = if offer.permission.1 == current_token && has_cause && !is_overtaken {
             offer.permission.0
         } else {
             ReplacePolicy::Keep

@@ -250,6 +250,7 @@ pub(super) struct PlacementHolds {
 pub(super) struct HomeExchange {
     /// Generation of the home's latest specification, which the home may not have allowed to roll out yet.
     pub(super) newest_generation: u64,
+    pub(super) offers: super::offer_order::OfferOrder,
     /// The time of the home's last offer.
     pub(super) offered_at: BootTime,
     // True once the home has been sent a report of a held copy of the current specification.

@@ -51,6 +51,18 @@ fn replica_runs_on_under_new_rules_and_takes_only_a_change_that_keeps_them() {
 }
 
 #[test]
+fn late_offer_replaces_no_copy_after_a_newer_version_was_refused() {
+    let mut harness = Harness::with_nodes();
+    harness.place_replica(PartitionPolicy::Fence);
+    set_rules(&mut harness, "");
+    for (generation, pod) in [(3, r#"{"hostPID":true}"#), (2, "{}")] {
+        let offer = offer_with(&harness, generation, "default", pod);
+        let sent = harness.receive(HOME, offer);
+        assert!(!any_sent(&sent, |message| matches!(message, M::Close { .. })), "{sent:?}");
+    }
+}
+
+#[test]
 fn node_that_fails_a_rule_of_compliance_gets_only_what_its_lowered_level_allows() {
     let body = "clusters: [{names: ['*'], compliance: High}]\n\
                 compliance: [{name: patched, require: 'fact/os!=old', level: Medium}]";
