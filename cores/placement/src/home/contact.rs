@@ -248,10 +248,12 @@ impl Home {
     pub(super) fn reconcile(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
         let mut decided = Vec::new();
         for (uid, app) in self.apps.range(scope) {
-            for ((service, index), replica) in &app.replicas {
-                let Some(wanted) = app.service(service).filter(|_| app.wants(service, *index)) else {
-                    continue;
-                };
+            for (key @ (service, index), replica) in app.replicas.iter().filter(|(_, it)| !it.lost.is_empty())
+            {
+                // A surplus replica may run on for as long as a rollout is stopped.
+                let runs_on = |held: &HomeMandate| !self.is_unwanted(app, key, replica, held);
+                let is_kept = app.wants(service, *index) || replica.mandate.as_ref().is_some_and(runs_on);
+                let Some(wanted) = app.service(service).filter(|_| is_kept) else { continue };
                 if let Some((keep, drop)) = self.choose_survivor(now, replica, wanted) {
                     let id = ReplicaId { app: *uid, service: service.clone(), index: *index };
                     decided.push((id, keep, drop));

@@ -401,6 +401,30 @@ fn change_of_each_takes_replicas_from_a_cluster_only_in_its_wave() {
 }
 
 #[test]
+fn surplus_replica_that_awaits_its_wave_keeps_one_copy_after_its_cluster_returns() {
+    let rollout = "rollout: {waves: [1, 100%], soak: 10s, progressDeadline: 15s}";
+    let mut fleet = Fleet::running(3, manifest(1, &format!("replicas: 9, {rollout}")));
+    fleet.run(12);
+    assert_eq!(fleet.assignment_of(8), Some((2, 1)));
+    fleet.disconnect(2);
+    fleet.home.replay(&HomeRecord::Lost { replica: replica(8), mandate: MandateId(1), recalled: false });
+    let cluster = fleet.clusters[1].name.clone();
+    fleet.home.replay(&HomeRecord::Mandated { replica: replica(8), mandate: MandateId(2), cluster });
+    fleet.home.agenda.wake(AppUid(1));
+    fleet.run(5);
+    assert_eq!(fleet.versions().len(), 10);
+
+    fleet.set_phase(0, 2, RunPhase::Starting);
+    fleet.apply(manifest(2, &format!("each: cluster, {rollout}")));
+    fleet.clusters[2].reachable = true;
+    fleet.feed(HomeInput::Clusters(fleet.clusters.clone()));
+    fleet.run(60);
+    assert_eq!(fleet.rollout().phase, RolloutPhase::Stopped);
+    let entry = fleet.app().replica(&replica(8).service, 8).unwrap();
+    assert_eq!((entry.mandate.is_some(), entry.lost.len()), (true, 0));
+}
+
+#[test]
 fn waves_are_not_complete_when_the_only_cluster_that_a_change_concerns_is_lost() {
     let spared = "overrides: [{clusters: [edge-0], containers: [{name: c, image: v1}]}]";
     let mut fleet = with_bad_version(2, &format!("{CANARY}, {spared}"));
