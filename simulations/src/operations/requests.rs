@@ -11,7 +11,7 @@ use crate::generator;
 use crate::generator::{Change, Order};
 use crate::operations::{Effect, Environment, Weather};
 use crate::oracles::{Answer, Request};
-use crate::places::Scene;
+use crate::places::{Scene, has_claim};
 
 /// An application that a request is about.
 pub(crate) struct Target {
@@ -229,7 +229,7 @@ pub(crate) fn take_over(world: &mut impl Environment, home: usize, app: App) -> 
     Ok(Effect::Given)
 }
 
-/// Takes bad versions and misspelt selectors back, and retries a rollout that faults have stopped, as users do in the end.
+/// Takes bad versions and misspelt selectors back, and retries a rollout that faults or a missing claim have stopped.
 pub(crate) fn fix_mistakes(world: &mut impl Environment) -> Result<(), Violation> {
     let is_stopped = |(home, uid, app): &(usize, AppUid, &App)| {
         let setup = world.setup();
@@ -238,7 +238,8 @@ pub(crate) fn fix_mistakes(world: &mut impl Environment) -> Result<(), Violation
             let has_stalled = progress.waits.values().any(|it| *it == RolloutWait::Retry);
             (has_flapped && progress.rollout.is_some_and(|it| it.phase == RolloutPhase::Stopped))
                 || (has_stalled
-                    && setup.weather != Weather::Calm
+                    && (setup.weather != Weather::Calm
+                        || app.spec.services.iter().any(|it| has_claim(&it.spec)))
                     && !app.spec.services.iter().any(generator::is_mistaken))
         };
         app.spec
