@@ -151,16 +151,16 @@ impl Lead {
     /// Gives a new mandate that has no checkpoint the one stored with the replica's last hand-back, which may
     /// have come too late for the home.
     pub(super) fn inherit_checkpoint(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
-        let Some(home) = self.mandates.get(replica).filter(|m| m.checkpoint.is_none()).map(|m| m.epoch.owner)
+        let Some(epoch) = self.mandates.get(replica).filter(|m| m.checkpoint.is_none()).map(|m| m.epoch)
         else {
             return;
         };
-        if let Some(checkpoint) = self
-            .handed_back
-            .get(&(replica.clone(), home))
-            .and_then(|handed_back| handed_back.checkpoint.clone())
-        {
-            self.record(checkpoint.into_stale().record(replica, home), out);
+        // A later home has no checkpoints, because backups leave them out.
+        let earlier =
+            self.returns_of(replica).filter(|it| it.epoch <= epoch || it.epoch.owner == epoch.owner);
+        let latest = earlier.filter(|it| it.checkpoint.is_some()).max_by_key(|it| it.epoch);
+        if let Some(checkpoint) = latest.and_then(|it| it.checkpoint.clone()) {
+            self.record(checkpoint.into_stale().record(replica, epoch.owner), out);
         }
     }
 

@@ -227,3 +227,18 @@ fn hub_that_takes_over_gets_the_checkpoint_of_a_replica_without_a_cluster() {
         |m: &M| matches!(m, M::HandedBack { checkpoint, .. } if checkpoint.reference == reference_seven());
     assert!(sent.iter().any(|(to, message)| *to == HUB && is_hand_back(message)), "{sent:?}");
 }
+
+#[test]
+fn assignment_of_a_later_home_inherits_the_checkpoint_that_the_former_one_got() {
+    const HUB: MemberId = MemberId(77);
+    let (mut harness, token, left) = with_late_checkpoint();
+    harness.send_recall(1);
+    harness.receive(N1, left);
+    harness.send_closed(N1, token, ClosedReason::Stopped);
+    let mut offer = harness.offer(2, 1, PartitionPolicy::Fence);
+    let M::Offer { epoch, .. } = &mut offer else { unreachable!() };
+    *epoch = Epoch { number: 9, owner: HUB };
+    let (node, token) = find_reserve(&harness.receive(HUB, offer)).unwrap();
+    let sent = harness.receive(node, M::Reserved { replica: replica(), token });
+    assert_eq!(committed_checkpoint(&sent), Some(Checkpoint { reference: reference_seven(), fresh: false }));
+}
