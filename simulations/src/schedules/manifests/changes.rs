@@ -273,11 +273,12 @@ impl World {
         let before = std::mem::replace(&mut self.history.rollout, rollout.clone());
         let Some((before, now)) = before.zip(rollout) else { return Ok(()) };
         let has_site = |state| now.sites.iter().any(|site| site.state == state);
+        let was_closed = before.sites.iter().any(|site| site.state == SiteState::Closed);
         let is_cancelled = (before.phase, now.phase) == (RolloutPhase::Soaking, RolloutPhase::Waiting)
             && before.wave == now.wave
             && has_site(SiteState::Unready)
-            // After its last soak, a rollout waits for closed windows.
-            && !(now.wave == now.waves && has_site(SiteState::Closed));
+            // After its last soak, a rollout waits for closed windows. One that opens adds to the last wave.
+            && !(now.wave == now.waves && (has_site(SiteState::Closed) || (was_closed && has_site(SiteState::Due))));
         check(!is_cancelled, Invariant::Waves, || format!("{now:?} follows {before:?}"))
     }
 
