@@ -45,9 +45,10 @@ impl Checkpoints {
         }
     }
 
-    /// Records a lead's `Taken`: it has stored the checkpoint of `token`, or the checkpoint is not needed.
+    /// Records a lead's `Taken`: it has stored the checkpoint of `token`, or a later copy has made it obsolete.
     pub(crate) fn on_taken(&mut self, replica: &ReplicaId, token: Token) {
-        if self.journalled_checkpoints.contains(&(replica.clone(), token.to_string())) {
+        let is_late = self.last_run.get(replica) > Some(&token);
+        if !is_late && self.journalled_checkpoints.contains(&(replica.clone(), token.to_string())) {
             // An older copy may ask again, so keep the maximum.
             let last = self.acknowledged.entry(replica.clone()).or_insert(token);
             *last = token.max(*last);
