@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_placement::home::{App, HomeRecord};
+use codeco_placement::home::{App, HomeNote, HomeRecord};
 use codeco_protocol::ids::{AppUid, ReplicaId};
 
 use crate::engine::exemption::Exemption;
@@ -25,6 +25,7 @@ impl Ownership {
     pub(super) fn observe(&mut self, scene: &impl Scene, history: &mut History, seen: Observation<'_>) {
         let (home, record) = match seen {
             Observation::HomeRecord { home, record } => (home, record),
+            Observation::HomeNote(HomeNote::TookOver(app, ..)) => return self.removed.retain(|it| it != app),
             Observation::Poll => return self.end_disputes(scene, history),
             _ => return,
         };
@@ -37,7 +38,6 @@ impl Ownership {
                     self.dispute_what_backup_lacks(scene, history, app);
                 }
             }
-            HomeRecord::TakenOver { app } => _ = self.removed.remove(app),
             HomeRecord::Deleting { app } => _ = self.deleted.insert(*app),
             HomeRecord::Removed { app } => {
                 let homes = self.homes.entry(*app).or_default();
