@@ -297,6 +297,7 @@ impl App {
             0 => Role::First,
             _ => Role::Floor,
         };
+        let may_be_last_copy = role != Role::Floor && is_wanted && !entry.is_idle_spare();
         Some(RangeTerms {
             // A journal that was restored, or a backup that was adopted, may be behind the lead.
             version: self.generation.max(held.terms_version()),
@@ -304,7 +305,7 @@ impl App {
             role: role.into(),
             arrives_parked: entry.is_idle_spare() || !is_wanted,
             is_workload_proven: generation != KEEP_VERSION && range.proven.contains(&held.cluster),
-            is_soaking: role == Role::First && self.is_under_watch(&key.0, &held.cluster),
+            is_soaking: may_be_last_copy && self.is_under_watch(&key.0, &held.cluster),
         })
     }
 

@@ -358,9 +358,10 @@ impl Lead {
         // A copy that has failed must stay in the home's sight, or the rollout would go on to the next.
         let is_settled = |m: &Mandate| {
             let proven_generation = m.range.as_ref().map(|range| range.proven_generation);
+            let is_soaking = m.range.as_ref().is_some_and(|range| range.terms.is_soaking);
             m.change.outgoing.is_none()
                 && !m.is_outdated()
-                && !m.range.as_ref().is_some_and(|range| range.terms.is_soaking)
+                && !(is_soaking && awake.len() == 1)
                 && (proven.contains(&m.spec.generation) || proven_generation == Some(m.spec.generation))
         };
         // A service that was a job until now has runs, and those are never cut short.

@@ -507,3 +507,14 @@ fn running_spare_that_finds_no_cluster_is_parked_after_a_minute() {
         assert_eq!(sites.app().count_wanted(&sites.app().spec.services[0]), wanted);
     }
 }
+
+#[test]
+fn spare_that_runs_in_a_soaking_cluster_is_told_so() {
+    use super::simulated_fleet::{Fleet, manifest};
+    let placement = "autoscale: {min: 1, max: 2}, rollout: {waves: [1], soak: 60s}";
+    let mut fleet = Fleet::running(1, manifest(1, placement));
+    fleet.run(70);
+    fleet.apply(manifest(2, placement));
+    let terms = fleet.app().range_terms(&(replica(1).service, 1), MandateId(1), 2).unwrap();
+    assert_eq!((terms.role(), terms.is_soaking), (Role::Spare, true));
+}

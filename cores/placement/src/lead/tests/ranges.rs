@@ -219,6 +219,21 @@ fn last_copy_is_not_parked_until_its_version_has_soaked() {
 }
 
 #[test]
+fn only_the_last_of_a_clusters_spares_runs_on_for_a_soak() {
+    let mut site = Site::with(&[Role::Spare, Role::Spare]);
+    site.scale(2);
+    for index in 0..2 {
+        site.offer(
+            index,
+            1,
+            ReplacePolicy::Keep,
+            Some(RangeTerms { is_soaking: true, ..terms(1, Role::Spare) }),
+        );
+    }
+    assert_eq!(site.scale(0), (1, Some(ScaleHold::Rollout)));
+}
+
+#[test]
 fn woken_spare_is_parked_again_although_no_copy_has_its_generation() {
     // After a rollback the first copy has the same workload under an earlier generation.
     let mut site = Site::with(&[Role::Floor, Role::Spare]);
