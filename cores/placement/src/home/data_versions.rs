@@ -7,7 +7,7 @@ use std::ops::Range;
 /// Maximum number of past periods to remember. Each takes two changes: one adds volumes, and one removes them.
 const PERIODS_MAX: usize = 16;
 
-/// The periods in which a service had volumes, as far as this life of the home has seen them.
+/// The periods in which a service had volumes, as seen since the home last started.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct DataVersions {
     /// The first generation of the present period; `None` if the newest version has no volumes.

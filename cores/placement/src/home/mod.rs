@@ -158,7 +158,7 @@ pub struct HomeMandate {
     pub leaving: DrainOutlook,
     /// The lead's reason for neither starting nor replacing the copy, for users.
     pub waits_for: Option<WaitsFor>,
-    /// A label that the lead has found missing on the node to which the replica is pinned.
+    /// A label that the leader has found missing on the node to which the replica is pinned.
     missing_label: Option<Box<(String, String)>>,
     /// The permission to replace the copy, while it is the copy's turn in a rollout.
     pub rolling: Option<Pick>,
@@ -187,6 +187,7 @@ pub struct HomeMandate {
     range: Option<RangeReport>,
     /// The progress of its start, if the replica was parked.
     waking: ranges::Waking,
+    /// The progress of its move to another cluster, if it is a parked spare.
     spare_move: ranges::SpareMove,
     /// The state of moves to cleaner electricity.
     shift: shifting::Shift,

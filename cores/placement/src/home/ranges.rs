@@ -67,13 +67,13 @@ pub(super) enum Waking {
     Done,
 }
 
-/// The progress of a parked spare's move to another cluster. Its lead may have started it since the last report that
+/// The progress of a parked spare's move to another cluster. Its leader may have started it since the last report
 /// arrived, and a recall would then stop a serving copy outside the disruption budget. So the home asks first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SpareMove {
     No,
     Asked,
-    /// The lead has answered that the spare is still parked.
+    /// The leader has answered that the spare is still parked.
     Confirmed,
 }
 

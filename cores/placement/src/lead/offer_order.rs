@@ -1,4 +1,4 @@
-//! Recognizes an offer that a newer one has overtaken, also if the lead has not taken the newer version.
+//! Recognizes an offer that a newer one has overtaken, even if the leader has not accepted the newer version.
 
 use codeco_protocol::units::{BootTime, Micros};
 

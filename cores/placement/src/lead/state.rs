@@ -250,6 +250,7 @@ pub(super) struct PlacementHolds {
 pub(super) struct HomeExchange {
     /// Generation of the home's latest specification, which the home may not have allowed to roll out yet.
     pub(super) newest_generation: u64,
+    /// Unlike `newest_generation`, this includes the versions that the leader has refused, and expires.
     pub(super) offers: super::offer_order::OfferOrder,
     /// The time of the home's last offer.
     pub(super) offered_at: BootTime,

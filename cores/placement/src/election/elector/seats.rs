@@ -75,7 +75,7 @@ impl Seats {
     }
 
     fn keeps_majority_without(&self, seat: &Seat) -> bool {
-        // A vote binds for a while after its voter has died, so a missed record is the earlier sign.
+        // A dead voter's lease stays valid for a while, so a record that it has not stored shows its failure sooner.
         let is_alive = |other: &&Seat| other.answers && other.is_caught_up;
         let answering = 1 + self.others.iter().filter(is_alive).filter(|other| *other != seat).count();
         2 * answering > self.others.len()
