@@ -338,9 +338,13 @@ impl Home {
     }
 
     /// Notes that a recalled copy had a node in `cluster`. It may have written data although it never served.
-    pub(super) fn note_recalled_copy(&mut self, replica: &ReplicaId, cluster: &ClusterName) {
-        let service = self.apps.get(&replica.app).and_then(|app| app.service(&replica.service));
-        let has_data = service.is_some_and(|service| service.spec.local_data().is_some());
+    pub(super) fn note_recalled_copy(
+        &mut self,
+        replica: &ReplicaId,
+        mandate: MandateId,
+        cluster: &ClusterName,
+    ) {
+        let has_data = self.app(replica.app).is_some_and(|app| app.may_have_volumes(replica, mandate));
         if let Some(entry) =
             self.replica_mut(replica).filter(|it| has_data && it.data == DataCluster::Nowhere)
         {

@@ -445,7 +445,7 @@ impl Home {
         let picked_for = held.rolling.map(|pick| pick.generation);
         let generation = held.reported_generation().max(picked_for);
         if recalled && held.node().is_some() {
-            self.note_recalled_copy(replica, cluster);
+            self.note_recalled_copy(replica, mandate, cluster);
         }
         // A leader that gives no reason may have obeyed another home's recall.
         let may_be_recalled =

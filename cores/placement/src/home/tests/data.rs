@@ -327,6 +327,16 @@ fn loss_of_a_cluster_leaves_no_data_there_if_the_volumes_never_reached_it() {
 }
 
 #[test]
+fn recall_leaves_no_data_in_a_cluster_that_the_volumes_never_reached() {
+    let mut fixture = Fixture::placed(2);
+    let mut with_volumes = with_claim(1, DataPolicy::Stay);
+    with_volumes.services[0].spec.generation = 2;
+    fixture.apply(with_volumes);
+    fixture.return_mandate(fixture.holder(1), 1);
+    assert_eq!(fixture.home.app(AppUid(1)).unwrap().data_of(&(replica(1).service, 1)), None);
+}
+
+#[test]
 fn recalled_replica_waits_for_the_cluster_of_its_data_also_after_a_restart_of_its_home() {
     let mut fixture = Fixture::with_data(DataPolicy::Stay);
     fixture.apply(with_claim(0, DataPolicy::Stay));
