@@ -13,7 +13,6 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{DrainOutlook, RunPhase};
 use codeco_protocol::run::{AfterRun, FinalPhases, Run};
 use codeco_protocol::token::Token;
-use codeco_protocol::token::{Epoch, MandateId};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::WorkloadSpec;
 
@@ -205,6 +204,12 @@ impl Mandate {
         WallTime(not_before_creation(wall, self.epoch).0.max(reached_ms))
     }
 
+    /// Returns `true` if a recall with these `fields` must wait for the run that is under way.
+    pub(super) fn defers_recall(&self, now: BootTime, fields: &Extensions) -> bool {
+        let Ok(Some(AfterRun { stops_before })) = fields.get() else { return false };
+        !self.recalled && self.lets_run_end(now) && self.placed.generation >= stops_before
+    }
+
     /// Closes the copy of the last run, which was kept for its log, so that the next one is placed.
     fn make_way_for_run(&mut self, now: BootTime) {
         self.search.cause = Cause::Scheduled;
@@ -220,19 +225,6 @@ impl Lead {
     /// Sets the wall clock. A member that does not lead needs it too, for the moment at which it is elected.
     pub(crate) fn set_clock(&mut self, now: BootTime, wall: WallTime) {
         self.config.set_clock(now, wall);
-    }
-
-    /// Returns `true` if a recall with these `fields` must wait for the run that is under way.
-    pub(super) fn defers_recall(
-        &self,
-        now: BootTime,
-        replica: &ReplicaId,
-        recalled: (Epoch, MandateId),
-        fields: &Extensions,
-    ) -> bool {
-        let Ok(Some(AfterRun { stops_before })) = fields.get() else { return false };
-        let held = self.mandates.get(replica).filter(|m| (m.home, m.mandate) == recalled && !m.recalled);
-        held.is_some_and(|m| m.lets_run_end(now) && m.placed.generation >= stops_before)
     }
 
     /// Converts boot time (microseconds) to wall-clock time (milliseconds).

@@ -473,10 +473,8 @@ impl Lead {
                 };
                 self.handle_offer(now, from, term, offer, out);
             }
-            M::Recall { epoch, mandate, replica }
-                if self.defers_recall(now, &replica, (epoch, mandate), &fields) => {}
             M::Recall { epoch, mandate, replica } => {
-                self.handle_recall(now, from, epoch, mandate, &replica, out);
+                self.handle_recall(now, from, (epoch, mandate), &replica, &fields, out);
             }
             M::TakeOver { app, epoch } => self.handle_take_over(now, from, app, epoch, out),
             M::Extension(kind) => {

@@ -1,7 +1,7 @@
 //! Name conflicts. To users, two applications of one name are the same application, even if their uids and
 //! homes differ.
 
-use codeco_protocol::extension::Extension;
+use codeco_protocol::extension::{Extension, Extensions};
 use codeco_protocol::ids::{AppUid, MemberId, ReplicaId};
 use codeco_protocol::messages::Successor;
 use codeco_protocol::messages::{AppContext, BidLine, Demand, Refusal};
@@ -127,7 +127,7 @@ impl Lead {
         let returned =
             Vec::from_iter(with_checkpoint.map(|((replica, _), it)| (replica.clone(), it.mandate)));
         for (replica, mandate) in returned {
-            self.handle_recall(now, from, home, mandate, &replica, out);
+            self.handle_recall(now, from, (home, mandate), &replica, &Extensions::NONE, out);
         }
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use codeco_protocol::api::REPLICAS_PER_APP_MAX;
 use codeco_protocol::claims::NeededClaims;
 use codeco_protocol::demands::PlaceRules;
+use codeco_protocol::extension::Extensions;
 use codeco_protocol::growth::GrowFor;
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId, ServiceName};
 use codeco_protocol::in_place::InPlaceDigest;
@@ -161,7 +162,7 @@ impl Lead {
         match self.mandates.get(replica).map(|held| (held.home, held.mandate)) {
             // An adopter's backup may lack the return, and the replica may run elsewhere by now.
             None if returns().any(|it| it.mandate == *mandate) && !self.reuses_number(&offer) => {
-                self.handle_recall(now, from, *epoch, *mandate, replica, out);
+                self.handle_recall(now, from, (*epoch, *mandate), replica, &Extensions::NONE, out);
             }
             // Nodes would refuse the lower tokens. The home repeats its offer under a higher epoch if it prevails.
             None if returns().any(|it| it.epoch > *epoch) => {
@@ -179,7 +180,7 @@ impl Lead {
             // A home gives a cluster a new mandate only after the last one was handed back, so this cluster's
             // disks must have been rolled back.
             Some(held) if held.0 == *epoch && held.1 < *mandate => {
-                self.handle_recall(now, from, held.0, held.1, replica, out);
+                self.handle_recall(now, from, held, replica, &Extensions::NONE, out);
                 if !self.mandates.contains_key(replica) {
                     self.accept_mandate(now, from, offer, out);
                 }
@@ -410,9 +411,9 @@ impl Lead {
         &mut self,
         now: BootTime,
         from: MemberId,
-        epoch: Epoch,
-        mandate: MandateId,
+        (epoch, mandate): (Epoch, MandateId),
         replica: &ReplicaId,
+        fields: &Extensions,
         out: &mut Vec<LeadOutput>,
     ) {
         if epoch.owner != from || !self.ready {
@@ -430,6 +431,9 @@ impl Lead {
             // Ignore a recall by the previous home. It will give up once it learns of the new home.
             Some(held) if held.home > epoch && held.mandate >= mandate => {}
             Some(held) if (held.home, held.mandate) == (epoch, mandate) => {
+                if held.defers_recall(now, fields) {
+                    return;
+                }
                 if !held.recalled {
                     self.record(LeadRecord::Recalled { replica: replica.clone() }, out);
                 }

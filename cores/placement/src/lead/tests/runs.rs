@@ -369,6 +369,23 @@ fn recall_that_only_moves_a_job_waits_for_its_run_unless_it_was_restarted() {
 }
 
 #[test]
+fn first_recall_of_an_adopter_waits_for_the_run_too() {
+    let (mut harness, copy) = Harness::with_run(HOURLY);
+    let mut offer = harness.offer(1, 1, PartitionPolicy::Autonomous);
+    if let M::Offer { context, spec, .. } = &mut offer {
+        context.demands.adopt_after = Some(Micros::from_secs(10));
+        *spec = job(1, HOURLY);
+    }
+    harness.receive(HOME, offer);
+    let adopter = Epoch { number: EPOCH.number + 1, owner: MemberId(8) };
+    let recall = M::Recall { epoch: adopter, mandate: MandateId(1), replica: replica() }
+        .with_fields(Extensions::of(&AfterRun { stops_before: 0 }));
+    assert!(is_quiet(&harness.receive(adopter.owner, recall.clone())));
+    harness.report_run(&copy, RunPhase::Finished);
+    assert!(closes(&harness.receive(adopter.owner, recall)));
+}
+
+#[test]
 fn restart_under_an_unset_clock_adds_no_run_when_the_clock_is_set() {
     // The application was created one minute past a full hour.
     let created = ORIGIN.0 / MINUTE_MS + 6_001;
