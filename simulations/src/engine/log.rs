@@ -74,7 +74,7 @@ pub(crate) fn fold(digest: u64, bytes: &[u8]) -> u64 {
     bytes.iter().fold(digest, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
-/// Formats a control message briefly.
+/// Formats a control message, briefly if it is long or frequent.
 pub(crate) struct Brief<'a>(pub(crate) &'a ControlMessage);
 
 impl fmt::Display for Brief<'_> {
@@ -100,14 +100,6 @@ impl fmt::Display for Brief<'_> {
                     && let Ok(Some(wait)) = self.0.clone().into_parts().1.get::<WaitsFor>() =>
             {
                 write!(f, "{:?}, because {}", self.0.plain(), wait.reason)
-            }
-            M::Holds { .. }
-            | M::RequestBackup { .. }
-            | M::BackupReply { .. }
-            | M::TakeOver { .. }
-            | M::Extension(_)
-            | M::Extended(_) => {
-                write!(f, "{:?}", self.0)
             }
             M::Fence { term } => write!(f, "Fence {term}"),
             M::Report { term, facts, held, order: _ } => {
@@ -139,31 +131,11 @@ impl fmt::Display for Brief<'_> {
             M::Accepted { term, replica, generation, token, .. } => {
                 write!(f, "Accepted {replica} {token} generation {generation} by {term}")
             }
-            M::Declined { term, mandate, replica, reason, .. } => {
-                write!(f, "Declined {replica} mandate {} by {term}: {reason}", mandate.0)
-            }
-            M::Recall { mandate, replica, .. } => write!(f, "Recall {replica} mandate {}", mandate.0),
-            M::Returned { term, mandate, replica, .. } => {
-                write!(f, "Returned {replica} mandate {} by {term}", mandate.0)
-            }
-            M::LeadIs { term, .. } => write!(f, "LeadIs {term}"),
-            M::Watch { nonce, term, .. } => write!(f, "Watch {nonce:x} by {term}"),
-            M::Watched { nonce, term, lost } => write!(f, "Watched {nonce:x} by {term}, lost {lost:?}"),
             M::StoreBackup { app, epoch, revision, .. } => {
                 write!(f, "Keep {app} {epoch} revision {revision}")
             }
-            M::BackupStored { app, epoch, revision } => write!(f, "Kept {app} {epoch} revision {revision}"),
-            M::Left { replica, token, .. } => write!(f, "Left {replica} {token}"),
-            M::Taken { term, replica, token } => write!(f, "Taken {replica} {token} by {term}"),
-            M::HandedBack { term, mandate, replica, declined, checkpoint, .. } => {
-                write!(
-                    f,
-                    "HandedBack {replica} mandate {} by {term}, {declined:?}, {checkpoint:?}",
-                    mandate.0
-                )
-            }
-            M::DropBackup { app, epoch } => write!(f, "Drop {app} {epoch}"),
             M::Election(message) => write!(f, "{}", BriefElection(message)),
+            other => write!(f, "{other:?}"),
         }
     }
 }

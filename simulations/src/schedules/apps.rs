@@ -109,10 +109,8 @@ impl World {
         }
         self.counts.drains += u64::from(maintenance != Maintenance::Open);
 
-        self.log.line(
-            self.now,
-            format_args!("operator sets {:?} to {maintenance:?}", self.nodes[node].config.id),
-        );
+        let id = self.nodes[node].config.id;
+        self.log.line(self.now, format_args!("operator sets {id:?} to {maintenance:?}"));
         self.feed_ledger(node, LedgerInput::Maintenance(maintenance))
     }
 
