@@ -3,6 +3,13 @@
 //! A reason that an invariant itself names is no exemption: a copy may stop for a newer decision, and a replica that
 //! fits nowhere need not run. `Waves`, `Unchanged`, `Ordered` and `Pulled` are checked only in schedules without
 //! faults, because a failover also stops and starts copies.
+//!
+//! These cases are outside their invariants too, and are not counted:
+//! - A maintenance window that opens ends the last soak, because its cluster has yet to be updated.
+//! - A checkpoint is not owed if it arrives after a later copy has run. No leader had acknowledged it.
+//! - `take-over` may revive a deleted application, because the user asks for it by name. An adoption may not.
+//! - After a crash, a fault or a missing claim, a stopped rollout goes on only when the user retries it. Old copies
+//!   serve until then.
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Exemption {

@@ -119,12 +119,18 @@ impl<S: Scene> Judged<'_, S> {
         let may_stay = |host, copy| {
             self.keeps_lost_source(host, copy) || self.is_unknown(scene.place_of(host, copy).spot)
         };
+        let awaits_closed_node = |(standing, place): &(Standing, Place)| {
+            *standing == Standing::Missing && self.is_tied_to_closed_node(place)
+        };
+        // Its source is stale in every selected cluster, so its next copy fits nowhere.
+        let lacks_source = |(host, copy): &(usize, &Workload)| {
+            !scene.is_selected(*host, service) && self.keeps_lost_source(*host, copy)
+        };
         // A blocked place uses up the budget or fails its wave, and so holds up the others.
         let is_held_up = awaits_group
             || is_blocked
-            || standings.iter().any(|(it, place)| *it == Standing::Missing && rollout.is_some() && self.is_tied_to_closed_node(place))
-            // Its source is stale in every selected cluster, so its next copy fits nowhere.
-            || copies.iter().any(|(host, it)| !scene.is_selected(*host, service) && self.keeps_lost_source(*host, it))
+            || (rollout.is_some() && standings.iter().any(awaits_closed_node))
+            || copies.iter().any(lacks_source)
             || copies.iter().any(|(host, it)| self.is_kept_from_following(*host, it))
             || self.oracles.runs.has_failed(uid, service)
             || (is_converting && service.max_unavailable == 0);
@@ -389,7 +395,8 @@ impl<S: Scene> Judged<'_, S> {
 
     /// Returns `true` for a node that the home does not know.
     fn is_unknown(&self, spot: Spot) -> bool {
-        matches!(spot, Spot::Node(host) if self.outlook.cluster.is_some_and(|own| own != self.scene.cluster_of(host)))
+        let Spot::Node(host) = spot else { return false };
+        self.outlook.cluster.is_some_and(|own| own != self.scene.cluster_of(host))
     }
 
     /// Returns `true` if the home cannot know that an earlier version has left no data.

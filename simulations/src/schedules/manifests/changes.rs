@@ -274,11 +274,12 @@ impl World {
         let Some((before, now)) = before.zip(rollout) else { return Ok(()) };
         let has_site = |state| now.sites.iter().any(|site| site.state == state);
         let was_closed = before.sites.iter().any(|site| site.state == SiteState::Closed);
+        // After its last soak, a rollout waits for closed windows. One that opens adds to the last wave.
+        let awaits_window = has_site(SiteState::Closed) || (was_closed && has_site(SiteState::Due));
         let is_cancelled = (before.phase, now.phase) == (RolloutPhase::Soaking, RolloutPhase::Waiting)
             && before.wave == now.wave
             && has_site(SiteState::Unready)
-            // After its last soak, a rollout waits for closed windows. One that opens adds to the last wave.
-            && !(now.wave == now.waves && (has_site(SiteState::Closed) || (was_closed && has_site(SiteState::Due))));
+            && !(now.wave == now.waves && awaits_window);
         check(!is_cancelled, Invariant::Waves, || format!("{now:?} follows {before:?}"))
     }
 
@@ -346,7 +347,8 @@ impl World {
             process.serves(&copy.replica) && (&copy.replica, copy.token) != (&stopped.replica, stopped.token)
         });
         // A cordon may come between the end of a pinned copy and the start of the next.
-        let is_cordoned = matches!(place.spot, Spot::Node(node) if self.maintenance_of(node) == Some(Maintenance::Cordoned));
+        let is_cordoned =
+            matches!(place.spot, Spot::Node(it) if self.maintenance_of(it) == Some(Maintenance::Cordoned));
         !serves && !is_cordoned && (self.is_wanted(place) || self.copies_at(place).next().is_some())
     }
 }
