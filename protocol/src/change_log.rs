@@ -23,36 +23,47 @@ pub struct ChangeLog {
     /// The highest generation that a superseded home may have given to another specification.
     #[prost(uint64, tag = "3")]
     pub ambiguous_until: u64,
+    /// The last generation that each home has made. A restart or an automatic rollback makes one without a change.
+    #[prost(btree_map = "string, uint64", tag = "4")]
+    last_generations: BTreeMap<String, u64>,
 }
 
 impl Content for ChangeLog {
     const NUMBER: u16 = numbers::CHANGE_LOG;
 }
 
+/// Sets a home's entry. In a full map, the lowest makes way.
+fn insert(entries: &mut BTreeMap<String, u64>, home: String, value: u64) {
+    entries.remove(&home);
+    if entries.len() >= HOMES_MAX {
+        let lowest = entries.values().copied().min();
+        entries.retain(|_, value| Some(*value) != lowest);
+    }
+    entries.insert(home, value);
+}
+
+/// Returns the highest value, with its home.
+fn latest(entries: &BTreeMap<String, u64>) -> Option<(u64, &String)> {
+    entries.iter().map(|(home, value)| (*value, home)).max()
+}
+
+/// Returns the latest entry of `other`, if `own` lacks it.
+fn missing(own: &BTreeMap<String, u64>, other: &BTreeMap<String, u64>) -> Option<(u64, String)> {
+    let (value, home) = latest(other)?;
+    (own.get(home) < Some(&value)).then(|| (value, home.clone()))
+}
+
 impl ChangeLog {
-    fn latest(&self) -> Option<(u64, &String)> {
-        self.last_changes.iter().map(|(home, time)| (*time, home)).max()
-    }
-
-    fn insert(&mut self, home: String, time: u64) {
-        self.last_changes.remove(&home);
-        if self.last_changes.len() >= HOMES_MAX {
-            let oldest = self.last_changes.values().copied().min();
-            self.last_changes.retain(|_, time| Some(*time) != oldest);
-        }
-        self.last_changes.insert(home, time);
-    }
-
     /// Notes a change that `home` has accepted.
     pub fn note_change(&mut self, home: MemberId, now: WallTime) {
-        let earliest = self.latest().map_or(0, |(time, _)| time.saturating_add(1));
-        self.insert(format!("{:x}", home.0), now.0.max(earliest));
+        let earliest = latest(&self.last_changes).map_or(0, |(time, _)| time.saturating_add(1));
+        insert(&mut self.last_changes, format!("{:x}", home.0), now.0.max(earliest));
     }
 
     /// Returns `true` if `home` has accepted the latest change.
     #[must_use]
     pub fn ends_with_change_by(&self, home: MemberId) -> bool {
-        self.latest().is_some_and(|(_, latest)| *latest == format!("{:x}", home.0))
+        latest(&self.last_changes).is_some_and(|(_, latest)| *latest == format!("{:x}", home.0))
     }
 
     /// Makes this log outrank `other`, whatever changes that one gains later.
@@ -63,22 +74,40 @@ impl ChangeLog {
     /// Returns `true` if the last change in `other` is one that this log builds on, or has discarded.
     #[must_use]
     pub fn includes(&self, other: &Self) -> bool {
-        other.latest().is_none_or(|(time, home)| self.last_changes.get(home) >= Some(&time))
+        missing(&self.last_changes, &other.last_changes).is_none()
     }
 
-    /// Notes that the last change in `other` has been discarded, unless it is known already.
+    /// Notes a generation that `home` has made.
+    pub fn note_generation(&mut self, home: MemberId, generation: u64) {
+        insert(&mut self.last_generations, format!("{:x}", home.0), generation);
+    }
+
+    /// Returns the last generation in this log. A home of 0.3.0 notes none.
+    #[must_use]
+    pub fn last_generation(&self) -> Option<u64> {
+        latest(&self.last_generations).map(|(generation, _)| generation)
+    }
+
+    /// Like [`Self::includes`], for the last generation in `other`.
+    #[must_use]
+    pub fn includes_generation(&self, other: &Self) -> bool {
+        missing(&self.last_generations, &other.last_generations).is_none()
+    }
+
+    /// Notes that the last change and generation in `other` have been discarded, unless they are known already.
     pub fn include(&mut self, other: &Self) {
-        if !self.includes(other)
-            && let Some((time, home)) = other.latest()
-        {
-            self.insert(home.clone(), time);
+        if let Some((time, home)) = missing(&self.last_changes, &other.last_changes) {
+            insert(&mut self.last_changes, home, time);
+        }
+        if let Some((generation, home)) = missing(&self.last_generations, &other.last_generations) {
+            insert(&mut self.last_generations, home, generation);
         }
     }
 
     /// Returns a key that is higher for the log whose content prevails.
     #[must_use]
     pub fn rank(&self) -> impl Ord + use<> {
-        (self.take_overs, self.latest().map(|(time, home)| (time, home.clone())))
+        (self.take_overs, latest(&self.last_changes).map(|(time, home)| (time, home.clone())))
     }
 }
 

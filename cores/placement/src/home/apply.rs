@@ -4,6 +4,7 @@
 //! return it. A `lost` mandate is one that the home has given up on a silent cluster, and that is not yet
 //! returned.
 
+use codeco_protocol::change_log::ChangeLog;
 use codeco_protocol::channels::ChannelEnds;
 use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace, ReplicaId, ServiceName};
 use codeco_protocol::token::Epoch;
@@ -212,9 +213,14 @@ impl Home {
         let record =
             HomeRecord::Applied { app: uid, epoch: app.epoch, generation, spec, created: app.created };
         self.record(record, out);
-        if is_users_edit {
-            self.log_change(uid, wall, out);
-        }
+        let home = self.config.id;
+        let update = |log: &mut ChangeLog| {
+            log.note_generation(home, generation);
+            if is_users_edit {
+                log.note_change(home, wall);
+            }
+        };
+        self.update_log(uid, update, out);
         self.mark_rollbacks(uid, out);
         self.owe_restarts(uid, renew);
         self.after_apply(now, uid, generation, out);
@@ -267,7 +273,8 @@ impl Home {
             }
         }
         // A repeated deletion counts too, because another home may have accepted an apply since the first.
-        self.log_change(uid, self.wall.at(now).unwrap_or(WallTime(0)), out);
+        let (home, wall) = (self.config.id, self.wall.at(now).unwrap_or(WallTime(0)));
+        self.update_log(uid, |log| log.note_change(home, wall), out);
         self.run_pass_for_user(now, uid, out);
         Ok(uid)
     }

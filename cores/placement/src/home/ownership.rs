@@ -16,7 +16,6 @@ use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ServiceName};
 use codeco_protocol::in_place::InPlaceVersion;
 use codeco_protocol::messages::{BackupAnswer, ControlMessage};
 use codeco_protocol::token::Epoch;
-use codeco_protocol::units::WallTime;
 use codeco_protocol::wire::Opaque;
 use codeco_protocol::workload::WorkloadSpec;
 
@@ -60,9 +59,17 @@ impl App {
     }
 }
 
+/// Returns `true` if `loser` has a change or a generation that `winner` has neither built on nor discarded.
+fn have_diverged(winner: &App, loser: &App) -> bool {
+    let (ours, theirs) = (winner.change_log(), loser.change_log());
+    // A home of 0.3.0 would never take note of the other's generation.
+    let logs_generations = ours.last_generation() >= Some(winner.generation);
+    !ours.includes(&theirs) || (logs_generations && !ours.includes_generation(&theirs))
+}
+
 /// Returns the services of `winner` that would mistake a copy of the loser's version for an up-to-date one.
 fn ambiguous_services(winner: &App, loser: &App) -> Vec<ServiceName> {
-    let have_diverged = !winner.change_log().includes(&loser.change_log());
+    let have_diverged = have_diverged(winner, loser);
     let is_ambiguous = |ours: &&ServiceSpec| {
         let Some(theirs) = loser.service(&ours.name) else { return false };
         // A copy may run any of the loser's generations, not only its last.
@@ -76,7 +83,7 @@ fn ambiguous_services(winner: &App, loser: &App) -> Vec<ServiceName> {
                     || !theirs.has_selectors_of(ours)
             }
             Ordering::Less => {
-                // A restart makes a generation without an entry in the log, so only the workloads show a difference.
+                // A home of 0.3.0 logs nothing, so only the workloads show a difference.
                 let is_mistaken = |cluster: &ClusterName| {
                     let expected = winner.workload_in(ours, cluster);
                     let actual = WorkloadSpec {
@@ -103,7 +110,7 @@ fn needs_new_generation(winner: &App, loser: &App) -> bool {
 
 fn has_accounted_for(winner: &App, loser: &App) -> bool {
     winner.epoch > loser.epoch
-        && winner.change_log().includes(&loser.change_log())
+        && !have_diverged(winner, loser)
         && !needs_new_generation(winner, loser)
         && later_mandates(winner, loser).is_empty()
 }
@@ -124,10 +131,15 @@ fn conflict(winner: &App, loser: &App) -> Option<HomeOutput> {
 }
 
 impl Home {
-    /// Journals the time of a user's apply or delete.
-    pub(super) fn log_change(&mut self, uid: AppUid, wall: WallTime, out: &mut Vec<HomeOutput>) {
+    /// Journals an update of an application's change log.
+    pub(super) fn update_log(
+        &mut self,
+        uid: AppUid,
+        update: impl FnOnce(&mut ChangeLog),
+        out: &mut Vec<HomeOutput>,
+    ) {
         let Some(mut log) = self.app(uid).map(App::change_log) else { return };
-        log.note_change(self.config.id, wall);
+        update(&mut log);
         self.record(log_record(uid, &log), out);
     }
 
@@ -271,12 +283,13 @@ impl Home {
         if epoch < other.epoch {
             epoch.number = other.epoch.number + 1;
         }
-        if needs_new_generation(local, other) || !log.includes(&other.change_log()) {
+        if needs_new_generation(local, other) || have_diverged(local, other) {
             log.ambiguous_until = log.ambiguous_until.max(other.generation);
         }
         let mut spec = local.spec.clone();
         if needs_new_generation(local, other) {
             generation = local.next_generation().max(other.generation + 1);
+            log.note_generation(self.config.id, generation);
             let renewed = ambiguous_services(local, other);
             for service in &mut spec.services {
                 if renewed.contains(&service.name) {

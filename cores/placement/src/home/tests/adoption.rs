@@ -312,6 +312,14 @@ fn keeper_ignores_a_backup_that_arrives_after_the_drop() {
     assert_eq!(keeper.backup_epoch(), None);
 }
 
+/// Lets the adopter account for the first home's generations, and answer with its own backup.
+fn exchange_backups(old: &mut Fixture, keeper: &mut Fixture) {
+    old.now = old.now + Micros::from_secs(1);
+    keeper.receive_backup_message(OLD, backup_sent_to(&old.feed_keepers(&[KEEPER, OTHER]), KEEPER));
+    keeper.now = keeper.now + Micros::from_secs(1);
+    old.receive_backup_message(KEEPER, backup_sent_to(&keeper.feed_keepers(&[OTHER, WEST]), OLD));
+}
+
 #[test]
 fn home_takes_back_a_mandate_that_its_successor_does_not_know_of() {
     let (mut old, mut keeper, _) = adopted();
@@ -326,9 +334,7 @@ fn home_takes_back_a_mandate_that_its_successor_does_not_know_of() {
         spec.services[0].max_unavailable += more;
         keeper.apply(spec);
     }
-    keeper.now = keeper.now + Micros::from_secs(1);
-    let backup = backup_sent_to(&keeper.feed_keepers(&[OTHER, WEST]), OLD);
-    old.receive_backup_message(KEEPER, backup);
+    exchange_backups(&mut old, &mut keeper);
     let sent = old.advance(Micros::from_secs(1));
     assert_eq!(recalls(&sent), [2], "{sent:?}");
     assert_eq!(old.restart().home.apps().count(), 1, "not forgotten by a restart");
@@ -351,13 +357,14 @@ fn home_takes_back_a_mandate_whose_number_its_successor_gave_to_another_cluster(
     spec.services[0].replicas = 3;
     let asked = old.apply(spec.clone());
     old.answer_bids(&asked, EAST);
-    let asked = keeper.apply(spec);
+    let asked = keeper.apply(spec.clone());
     let given = offers(&keeper.answer_bids(&asked, WEST));
     assert!(given.contains(&(WEST, term(1, WEST), MandateId(1))), "{given:?}");
     assert_eq!((old.holder(2), keeper.holder(2)), (EAST, WEST));
-    keeper.now = keeper.now + Micros::from_secs(1);
-    let backup = backup_sent_to(&keeper.feed_keepers(&[OTHER, WEST]), OLD);
-    old.receive_backup_message(KEEPER, backup);
+    // The adopter has the later generation, and so stays the home.
+    spec.services[0].max_unavailable += 1;
+    keeper.apply(spec);
+    exchange_backups(&mut old, &mut keeper);
     assert_eq!(recalls(&old.advance(Micros::from_secs(1))), [2], "otherwise it would run twice forever");
 }
 

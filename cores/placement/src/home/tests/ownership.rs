@@ -295,6 +295,21 @@ fn rollback_after_a_conflict_trusts_no_generation_that_both_homes_have_used() {
 }
 
 #[test]
+fn rollback_trusts_no_generation_that_the_other_home_has_used_for_a_restart() {
+    for (winner, loser) in [(0, 1), (1, 0)] {
+        let mut members = Members::split();
+        members.restart(loser);
+        members.apply(winner, version(2), 10);
+        members.apply(winner, version(3), 20);
+        members.run(ALL);
+        assert_eq!((members.homes(ALL), members.conflicts()), (vec![(winner, 3)], vec![]));
+        members.apply(winner, version(2), 30);
+        let app = members.0[winner].home.app(APP).unwrap();
+        assert!(!app.is_up_to_date(&app.spec.services[0], 2), "the restarted copy runs version 1");
+    }
+}
+
+#[test]
 fn copy_that_the_other_home_has_restarted_is_not_taken_for_a_later_version() {
     let with_override = |common: u32, other: u32| {
         let entry = format!("{{clusters: [other], containers: [{{name: c, image: v{other}}}]}}");
