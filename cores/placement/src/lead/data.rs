@@ -9,7 +9,7 @@
 //! The node is a field of the specification in the record `Mandated`, which a lead repeats when the node
 //! changes. Unlike `Extended`, that record is one that voters of 0.2.0 can store.
 
-use codeco_protocol::api::DataPolicy;
+use codeco_protocol::api::{DataPolicy, Each};
 use codeco_protocol::data::{DataNode, LocalData};
 use codeco_protocol::ids::{NodeId, NodeName, ReplicaId};
 use codeco_protocol::messages::{Demand, DrainOutlook, FilterReason, RunPhase};
@@ -18,6 +18,7 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
+use super::offers::Offer;
 use super::replace::HomeReport;
 use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate, is_available};
 use crate::ranking::score::{Candidate, Ranking};
@@ -203,6 +204,20 @@ impl Lead {
     pub(super) fn stops_for_drain(&self, replica: &ReplicaId) -> bool {
         let member = self.tied_node(replica).and_then(|node| self.members.get(&node.id));
         member.is_some_and(super::Member::is_draining)
+    }
+
+    /// Returns the node of the data that another home's replica has left in the place of an offered one. An adopter
+    /// whose backup lacked that replica gives the cluster another index.
+    pub(super) fn data_of_predecessor(&self, offer: &Offer) -> Option<&DataNode> {
+        if offer.spec.each() != Some(Each::Cluster) || self.returned.contains_key(&offer.replica) {
+            return None;
+        }
+        let held = self.mandates.of_service(&offer.replica);
+        let in_use: Vec<NodeId> = held.filter_map(|(_, m)| Some(m.data_node()?.id)).collect();
+        let with_index = |index| ReplicaId { index, ..offer.replica.clone() };
+        let returned = self.returned.range(with_index(0)..=with_index(u32::MAX));
+        let left = returned.filter(|(_, m)| m.epoch.owner != offer.epoch.owner);
+        left.filter_map(|(_, m)| m.data.node.as_ref()).find(|node| !in_use.contains(&node.id))
     }
 
     /// Replays the data of a record `Mandated`, from which `mandate` was built. Returns the mandate, unless the

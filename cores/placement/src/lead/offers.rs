@@ -212,6 +212,10 @@ impl Lead {
         continue_offered_run(&mut offer.spec, offer.epoch, self.wall(now));
         let range = offer.first_range_state();
         offer.spec.set_range_state(range.as_ref());
+        if let Some(node) = self.data_of_predecessor(&offer) {
+            // No version gives a specification so many extensions that there is no room for this one.
+            let _ = offer.spec.set_data_node(node);
+        }
         self.record(offer.into_record(), out);
         self.inherit_checkpoint(&replica, out);
         self.wait_for_first_run(&replica, out);

@@ -1,7 +1,7 @@
 //! Tests of replicas with data. Each begins with a copy that has served on `N1`, which has since become the worse
 //! of two nodes. A number after a node is its free millicores.
 
-use codeco_protocol::api::{API_VERSION, DataPolicy, load_manifests};
+use codeco_protocol::api::{API_VERSION, DataPolicy, Each, load_manifests};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::claims::{Claims, NeededClaims};
 use codeco_protocol::demands::{PlaceRules, SpreadLimits};
@@ -441,6 +441,27 @@ fn replica_that_was_scaled_away_returns_to_its_data() {
     site.mandate = 2;
     assert_eq!(site.start_next(), Some(N1));
     site.elect_another();
+}
+
+#[test]
+fn adopter_that_gives_the_cluster_another_index_finds_its_data() {
+    let mut per_cluster = with_volume(HOST_PATH);
+    per_cluster.settings_mut().each = Some(Each::Cluster);
+    let mut site = Site::serving(per_cluster.clone());
+    site.harness.send_recall(1);
+    site.close(ClosedReason::Stopped);
+    let adopter = Epoch { number: EPOCH.number + 1, owner: MemberId(8) };
+    let mut data_node_of = |index| {
+        let id = ReplicaId { index, ..replica() };
+        let mut offer = site.harness.offer(1, 1, PartitionPolicy::Fence);
+        if let M::Offer { epoch, replica, spec, .. } = &mut offer {
+            (*epoch, *replica, *spec) = (adopter, id.clone(), per_cluster.clone());
+        }
+        site.harness.receive(adopter.owner, offer);
+        site.harness.lead.tied_node(&id).map(|node| node.id)
+    };
+    assert_eq!(data_node_of(1), Some(N1));
+    assert_eq!(data_node_of(2), None, "the data has one successor");
 }
 
 /// Returns the pod specs that a journal holds.
