@@ -34,6 +34,8 @@ pub(super) struct Survey {
     failed: u32,
     /// Those of the unready copies that have been starting for too long.
     stuck: u32,
+    /// Those of the unready copies that have been ready before.
+    relapsed: u32,
     /// Copies of the newest generation that wait for their node.
     waiting: u32,
     /// Copies to update or to remove.
@@ -213,6 +215,9 @@ impl Survey {
             if held.is_stuck(&service.spec) {
                 self.stuck += 1;
             }
+            if held.readiness.relapses() > 0 {
+                self.relapsed += 1;
+            }
             if is_added {
                 self.added += 1;
             }
@@ -299,7 +304,7 @@ impl Site {
     }
 
     fn judge(&mut self, now: BootTime, policy: &Policy, survey: &Survey) -> SiteState {
-        let stability = self.crash_loop.observe(now, policy, survey.relapses, survey.unready);
+        let stability = self.crash_loop.observe(now, policy, survey.relapses, survey.relapsed);
         let has_broken_copy = survey.failed + survey.stuck > 0 || stability == Stability::CrashLooping;
         if self.state == SiteState::Failed && has_broken_copy {
             self.has_shown_failure = true;
@@ -359,6 +364,7 @@ mod tests {
     fn states<const N: usize>(mut site: Site, surveys: [Survey; N]) -> [SiteState; N] {
         let mut policy = Policy::default();
         policy.progress_deadline = Micros::from_secs(60);
+        policy.soak = Micros::from_secs(60);
         let mut now = BootTime(0);
         surveys.map(|survey| {
             now = now + Micros::from_secs(30);
@@ -406,6 +412,14 @@ mod tests {
     fn failure_outlasts_the_parking_of_its_replicas() {
         let serving = Survey { is_reachable: true, serving: 1, ..Survey::default() };
         assert_eq!(states(Site::failed(), [Survey { parked: 1, ..serving }, serving]), [Failed, Updated]);
+    }
+
+    #[test]
+    fn start_of_another_replica_does_not_make_one_restart_a_failure() {
+        let empty = Survey { is_reachable: true, ..Survey::default() };
+        let recovered = Survey { serving: 1, relapses: 1, ..empty };
+        let starting = Survey { unready: 1, ..recovered };
+        assert_eq!(states(admitted(), [recovered, starting, empty])[2], Off);
     }
 
     #[test]

@@ -97,12 +97,13 @@ impl CrashLoopDetector {
     }
 
     /// `relapses` is the highest count of any one copy, so that restarting the nodes in turn is no crash loop.
+    /// `relapsed` counts the copies that have not recovered. One that starts for the first time is no sign of a crash.
     pub(super) fn observe(
         &mut self,
         now: BootTime,
         policy: &Policy,
         relapses: u32,
-        unready: u32,
+        relapsed: u32,
     ) -> Stability {
         let has_relapsed = relapses > self.relapses;
         self.relapses = relapses;
@@ -111,7 +112,7 @@ impl CrashLoopDetector {
             let first_relapse = self.streak.map_or(now, |streak| streak.first_relapse);
             self.streak = Some(Streak { first_relapse, last_relapse: now, last_unready: now });
         } else if let Some(streak) = &mut self.streak
-            && unready > 0
+            && relapsed > 0
         {
             streak.last_unready = now;
         }
