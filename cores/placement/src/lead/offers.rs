@@ -430,10 +430,8 @@ impl Lead {
         let hand_back_message = self.handed_back_message(replica.clone(), epoch, mandate, None);
         let is_recorded = self.was_handed_back(replica, Token { epoch, mandate, ..Token::default() });
         match self.mandates.get_mut(replica) {
-            // A former home that has missed the answer waits for it, and its successor's deletion waits for that home.
-            Some(held) if is_recorded && held.mandate > mandate => self.send(from, hand_back_message, out),
             // Ignore a recall by the previous home. It will give up once it learns of the new home.
-            Some(held) if held.home > epoch && held.mandate >= mandate => {}
+            Some(held) if held.home > epoch && held.mandate == mandate => {}
             Some(held) if (held.home, held.mandate) == (epoch, mandate) => {
                 if held.defers_recall(now, fields) {
                     return;
@@ -443,7 +441,7 @@ impl Lead {
                 }
                 self.close_if_unwanted(now, replica, out);
             }
-            // A newer mandate is held, so the recalled one ended long ago.
+            // A newer mandate is held, so the recalled one ended long ago. A former home waits for this answer.
             Some(held) if (held.home, held.mandate) > (epoch, mandate) => {
                 self.send(from, hand_back_message, out);
             }

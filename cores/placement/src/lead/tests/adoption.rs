@@ -78,6 +78,18 @@ fn late_recall_from_a_home_that_has_since_raised_its_epoch_stops_the_copy_before
 }
 
 #[test]
+fn former_home_that_has_raised_its_epoch_is_told_that_a_replaced_assignment_is_back() {
+    let (mut harness, token) = Harness::placed_adoptable();
+    let offer = harness.adoptable_offer(Epoch { number: 4, owner: NEW_HOME }, 1_001, 1);
+    harness.receive(NEW_HOME, offer.clone());
+    harness.send_closed(N1, token, ClosedReason::Stopped);
+    harness.receive(NEW_HOME, offer);
+    let recall = M::Recall { epoch: Epoch { number: 3, ..EPOCH }, mandate: MandateId(1), replica: replica() };
+    let sent = harness.receive(HOME, recall);
+    assert!(matches!(sent[..], [(HOME, M::Returned { mandate: MandateId(1), .. })]), "{sent:?}");
+}
+
+#[test]
 fn lead_ignores_a_new_home_if_adoption_is_not_allowed() {
     let mut harness = Harness::with_nodes();
     let (_, token) = harness.place_replica(PartitionPolicy::Autonomous);
