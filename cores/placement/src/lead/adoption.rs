@@ -138,7 +138,7 @@ impl Lead {
             if run == RunPhase::Waiting && mandate.holds.unconfirmed {
                 mandate.search.returns_to = Some(node);
             }
-            if phase == HeldPhase::Stopping {
+            if phase == HeldPhase::Stopping || mandate.change.told_to_stop == Some(token) {
                 // The copy may run until the node confirms its end, so the replica is not placed elsewhere
                 // before then.
                 mandate.stage.close();

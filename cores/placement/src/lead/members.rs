@@ -502,6 +502,9 @@ impl Lead {
                 self.record(LeadRecord::Owed { node, replica: replica.clone(), token }, out);
             }
             if let Some(mandate) = self.mandates.get_mut(&replica) {
+                if matches!(mandate.stage, Stage::Closing(_)) {
+                    mandate.change.told_to_stop = Some(token);
+                }
                 mandate.stage.on_waited_out(node);
                 // `holds` are the reasons to delay the next placement; they are unrelated to `Stage::Held`.
                 mandate.holds.on_missing_node |= may_run;

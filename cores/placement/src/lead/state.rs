@@ -203,6 +203,8 @@ pub(super) struct Replacement {
     pub(super) outgoing: Option<super::outgoing::OutgoingCopy>,
     /// The earlier of two copies with the same version, as after the return of a lost node.
     pub(super) duplicate: Option<Token>,
+    /// The copy that was told to stop before its node was lost. That order may still arrive.
+    pub(super) told_to_stop: Option<Token>,
     /// The copy whose predecessor was lost with its node while it still served in that copy's place.
     pub(super) lost_predecessor_of: Option<Token>,
     /// The copy is marked for preemption by a replica of a higher class (priority) until this time.

@@ -22,6 +22,19 @@ fn new_leader_adopts_a_committed_copy_closes_a_stopping_one_and_ignores_a_reserv
 }
 
 #[test]
+fn copy_that_was_told_to_stop_before_its_node_was_lost_does_not_count_as_serving_again() {
+    let (mut harness, token) = serving(autonomous(1));
+    assert_eq!(stopped(&offer_spec(&mut harness, fence(2), ReplacePolicy::StopFirst)), [token]);
+    offer_spec(&mut harness, autonomous(3), ReplacePolicy::StopFirst);
+    harness.advance(PAST_LEASE, N2, &[]);
+    assert!(harness.lead.is_owed(N1, &replica(), token));
+    // The node has sent this report before it got the order.
+    let sent = report_copy(&mut harness, N1, brief(token), autonomous(1));
+    assert!(reports(&sent).iter().all(|(phase, _)| *phase != RunPhase::Ready), "{sent:?}");
+    assert!(matches!(harness.stage(), Stage::Closing(copy) if copy.token == token));
+}
+
+#[test]
 fn copy_of_a_returned_assignment_is_stopped_and_one_of_a_later_assignment_is_adopted() {
     let (mut harness, token) = serving(autonomous(1));
     harness.send_recall(1);
