@@ -336,3 +336,16 @@ fn pinned_fence_replica_waits_for_a_lost_copy_in_its_cluster() {
     let waiting = fleet.app().replicas.values().filter_map(|entry| entry.waiting.as_deref());
     assert_eq!(Vec::from_iter(waiting), ["waits until s-0, an earlier replica in its place, has stopped"]);
 }
+
+#[test]
+fn token_of_a_node_does_not_fall_although_a_change_of_each_took_its_index() {
+    let assigned =
+        HomeRecord::Mandated { replica: replica(0), mandate: MandateId(2), cluster: cluster(EAST) };
+    let mut fixture =
+        with_history(vec![pinned_in_the_east(0, Some("n")), assigned, pinned_in_the_east(0, None)]);
+    let mut per_node = each_cluster(&[]);
+    per_node.services[0].spec.settings_mut().each = Some(Each::Node);
+    fixture.apply(per_node);
+    fixture.home.replay(&pinned_in_the_east(1, Some("n")));
+    assert_eq!(fixture.home.app(AppUid(1)).unwrap().next_mandate_id(&(replica(1).service, 1)), MandateId(2));
+}
