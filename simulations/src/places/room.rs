@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use codeco_placement::home::{App, ServiceSpec};
-use codeco_placement::lead::Lead;
+use codeco_placement::lead::{Lead, Mandate};
 use codeco_placement::ledger::{Entry, Ledger, Maintenance};
 use codeco_protocol::api::{AdmitBy, Each};
 use codeco_protocol::demands::{Level, Priority, REGION_LABEL, ZONE_LABEL};
@@ -182,6 +182,12 @@ pub(crate) trait Room: Scene {
             && !self.neighbours(own).any(|host| self.can_run(host, app, service, place))
     }
 
+    /// Returns the node that a replica is assigned to, if that lacks its claim.
+    fn host_without_claim(&self, replica: &ReplicaId, held: &Mandate) -> Option<usize> {
+        let name = self.assignment(replica)?.node().filter(|_| has_claim(&held.spec) && !held.is_parked())?;
+        self.hosts().find(|host| self.node(*host).is_some_and(|it| it.config.name == *name && !it.has_claim))
+    }
+
     /// Returns `true` if a copy on `host` would keep the limits of spread, and find its ports free.
     fn suits_other_copies(&self, host: usize, service: &ServiceSpec, place: &Place) -> bool {
         let Some(node) = self.node(host) else { return false };
@@ -204,10 +210,11 @@ pub(crate) trait Room: Scene {
                 in_zone += u32::from(zone_of(other_host) == zone_of(host));
             }
         }
-        // A replica that waits for its data keeps its share. It would exceed the limit when it starts again.
+        // A replica that waits for its data or claim keeps its share. It would exceed the limit when it starts again.
         let leads = (0..self.cluster_count()).filter_map(|cluster| self.lead(cluster));
         for (id, held) in leads.flat_map(Lead::mandates) {
-            let Some(data_host) = held.awaited_node().and_then(|node| self.host_of(node)) else { continue };
+            let awaited = held.awaited_node().and_then(|node| self.host_of(node));
+            let Some(data_host) = awaited.or_else(|| self.host_without_claim(id, held)) else { continue };
             let other = self.place_on(data_host, id, &held.spec);
             if other != *place && other.app == place.app && other.service == place.service {
                 on_node += u32::from(data_host == host);
