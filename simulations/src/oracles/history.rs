@@ -44,6 +44,7 @@ pub(crate) enum Fate {
 #[derive(Debug, Default)]
 pub(super) struct Assignment {
     home: usize,
+    is_given_twice: bool,
     written_off_by: usize,
     pub(super) fates: BTreeSet<Fate>,
     /// The highest generation to which the home has permitted an update.
@@ -161,7 +162,10 @@ impl History {
             }
             HomeRecord::Deleting { app } => self.note_counts(*app, &[]),
             HomeRecord::Mandated { replica, mandate, .. } => {
+                let earlier_home =
+                    self.assignments(replica).find(|(id, _)| *id == mandate).map(|(_, it)| it.home);
                 let assignment = self.assignment_mut(replica, *mandate);
+                assignment.is_given_twice |= earlier_home.is_some_and(|earlier| earlier != home);
                 // An adopter may use the number of an assignment that has ended without its knowledge.
                 if assignment.fates.contains(&Fate::Returned) && assignment.home != home {
                     *assignment = Assignment::default();
@@ -199,7 +203,7 @@ impl History {
             HomeRecord::HandedBack { replica, mandate } => {
                 // Two homes may each have given this number, and only one of them got its assignment back.
                 let assignment = self.assignment_mut(replica, *mandate);
-                if assignment.home != home || assignment.written_off_by == home {
+                if !assignment.is_given_twice || assignment.written_off_by == home {
                     assignment.fates.remove(&Fate::WrittenOff);
                 }
                 self.note_fates(replica, *mandate, &[Fate::Returned, Fate::Unwanted]);
