@@ -246,6 +246,13 @@ impl Lead {
             {
                 false
             }
+            // Another copy has served since this one was given up, and has the newer data.
+            Some(_)
+                if self.is_owed(node, replica, token)
+                    && self.tied_node(replica).is_some_and(|it| it.id != node) =>
+            {
+                false
+            }
             // After the takeover, only copies that run without a lease can still be alive.
             Some(m) if self.ready => !self.needs_lease(m, token),
             // If yet another copy has replaced this one, that copy is later still and will supersede it in
