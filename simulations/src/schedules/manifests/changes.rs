@@ -229,11 +229,12 @@ impl World {
     }
 
     /// Returns, for each time that the home may take for the present, `true` if a cluster's window is closed then.
-    fn closed_moments(&self, cluster: usize) -> [bool; 3] {
+    fn closed_moments(&self, cluster: usize) -> [bool; 4] {
         let window = self.setting.cluster_labels[cluster].get(WINDOW_LABEL);
         // The home's time may lag by the age of its last reading, or be ahead by the drift that it leaves uncorrected.
-        let moments =
-            [-1_000, 0, 500].map(|error_ms| WallTime(self.wall().0.saturating_add_signed(error_ms)));
+        let [early, exact, late] =
+            [-1_000, 0, 500].map(|ms| WallTime(self.wall().0.saturating_add_signed(ms)));
+        let moments = [early, exact, late, self.wall_of(self.home_machine())];
         let window = window.and_then(|text| text.parse::<Window>().ok());
         moments.map(|moment| window.as_ref().is_some_and(|window| !window.is_open(moment)))
     }
