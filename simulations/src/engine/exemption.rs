@@ -7,6 +7,7 @@
 //! These cases are outside their invariants too, and are not counted:
 //! - A maintenance window that opens ends the last soak, because its cluster has yet to be updated.
 //! - A checkpoint is not owed if it arrives after a later copy has run. No leader had acknowledged it.
+//! - A replica that waits for a missing claim keeps its share of a spread, because it starts once the claim exists.
 //! - `take-over` may revive a deleted application, because the user asks for it by name. An adoption may not.
 //! - After a crash, a fault or a missing claim, a stopped rollout goes on only when the user retries it. Old copies
 //!   serve until then.

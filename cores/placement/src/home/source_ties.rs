@@ -107,14 +107,15 @@ impl App {
     }
 
     /// Returns the id of a replica's next assignment. A source that lost its index in a change of `each` starts above
-    /// all such indices, so that its fencing token does not fall. A node or a cluster keeps its leader, whose tokens
-    /// rise within one id.
+    /// all such indices, so that its fencing token does not fall. A new pinned replica starts at the service's highest
+    /// id, which is enough because the tokens of one cluster's leaders rise within an id.
     pub(super) fn next_mandate_id(&self, key: &Key) -> MandateId {
         let next = match self.replicas.get(key) {
             Some(entry) if entry.next_mandate == 0 && entry.source.is_some() => {
                 let untied = self.entries(&key.0).filter(|(_, other)| other.source.is_none());
                 untied.map(|(_, other)| other.next_mandate).max()
             }
+            // The first generation has had no other `each`, so a large first rollout skips this scan.
             Some(entry) if entry.next_mandate == 0 && entry.pin.is_some() && self.generation > 1 => {
                 self.entries(&key.0).map(|(_, other)| other.next_mandate.saturating_sub(1)).max()
             }

@@ -206,8 +206,8 @@ impl Lead {
         member.is_some_and(super::Member::is_draining)
     }
 
-    /// Returns the node of the data that another home's replica has left in the place of an offered one. An adopter
-    /// whose backup lacked that replica gives the cluster another index.
+    /// Returns the node with the data of the replica that another home ran in this cluster. An adopter whose backup
+    /// lacked that replica offers its successor under another index.
     pub(super) fn data_of_predecessor(&self, offer: &Offer) -> Option<&DataNode> {
         if offer.spec.each() != Some(Each::Cluster) || self.returned.contains_key(&offer.replica) {
             return None;
