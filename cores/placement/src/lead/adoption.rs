@@ -114,6 +114,7 @@ impl Lead {
             mandate.placed.fenced = copy.spec.partition == PartitionPolicy::Fence;
             mandate.placed.lost_after = copy.spec.lost_after;
             mandate.placed.job = PlacedRun::adopted(&copy.spec);
+            mandate.placed.run = run;
             mandate.placed.with_data = copy.spec.local_data().map(|_| token);
             mandate.placed.resources = copy.spec.resources.clone();
             mandate.placed.requested = copy.spec.requested();
@@ -125,7 +126,6 @@ impl Lead {
             }
             self.reserve_for_adopted(&replica, out);
             let Some(mandate) = self.mandates.get_mut(&replica) else { return };
-            mandate.placed.run = run;
             // The home's permissions to replace and to preempt applied to another copy, not to this one.
             (mandate.change.replace, mandate.change.preempt_until) = (ReplacePolicy::Keep, None);
             mandate.search.idle_since = None;

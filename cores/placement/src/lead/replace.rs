@@ -471,6 +471,10 @@ impl Mandate {
         {
             self.search.next_try = self.search.next_try.min(now);
         }
+        // An ended copy may be reported as running again, after other copies have been given its bandwidth.
+        if self.has_spent_copy() {
+            self.placed.channels.clear();
+        }
         (self.placed.run, self.placed.run_order) = (run, order);
         true
     }

@@ -103,6 +103,22 @@ fn ended_copy_of_a_job_frees_its_link() {
 }
 
 #[test]
+fn ended_copy_that_is_reported_running_again_does_not_overbook_its_link() {
+    let mut harness = Harness::new();
+    harness.join_node(N1, 1_000);
+    harness.lead.config.uplink = Some(BitsPerSecond(1_000));
+    facts_of(&mut harness, N1).traits.link = Some(LINK);
+    harness.end_and_change_job(offer(&harness, 0, 1, 60), RunPhase::Finished);
+    let token = harness.stage().placement().unwrap().token;
+    assert!(find_reserve(&harness.receive(HOME, offer(&harness, 1, 1, 60))).is_some());
+
+    // The node has lost the record of the run's end.
+    let order = ReportOrder { life: 2, number: 1 };
+    harness.receive(N1, M::Status { replica: replica(), token, run: RunPhase::Starting, order });
+    assert_eq!(harness.lead.link_reservations(), [(N1, BitsPerSecond(60))].into());
+}
+
+#[test]
 fn request_for_the_uplink_is_checked_also_without_channels() {
     for (uplink, fits) in [(50, true), (51, false)] {
         let mut harness = Harness::with_nodes();
