@@ -55,7 +55,7 @@ impl Lead {
             return RunPermission::Expired;
         }
         let Some(limit) = m.silence_limit() else { return RunPermission::Allowed };
-        let asking_since = self.leading_since.max(m.holds.rehomed_at);
+        let asking_since = self.first_report_at.unwrap_or(now).max(m.holds.rehomed_at);
         match self.contacts.get(&m.home.owner).and_then(|contact| contact.until(limit)) {
             Some(until) if now < until => RunPermission::Allowed,
             // The home has a quarter of a lease for its first answer.

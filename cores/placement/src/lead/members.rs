@@ -150,6 +150,7 @@ impl Lead {
         if term != self.term || !self.enrol(now, from, &facts, out) {
             return;
         }
+        self.first_report_at.get_or_insert(now);
         let incarnation = facts.incarnation;
         let briefs = held.iter().map(|h| h.brief.clone()).collect();
         self.update_member(now, from, Some(facts), briefs, order, out);

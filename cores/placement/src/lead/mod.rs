@@ -173,6 +173,8 @@ pub struct Lead {
     contacts: BTreeMap<MemberId, ClusterContact>,
     next_nonce: u64,
     leading_since: BootTime,
+    /// The time of this term's first report from a node. Until then, the shell may be holding back all messages.
+    first_report_at: Option<BootTime>,
     /// Sequence number of this process's next report to a home.
     report_sequence: u64,
     // Forecasts of the nodes' load.
@@ -238,6 +240,7 @@ impl Lead {
             contacts: BTreeMap::new(),
             next_nonce: 0,
             leading_since: BootTime(0),
+            first_report_at: None,
             needs_reconcile: true,
             has_work_left: false,
             reconciled_at: BootTime(0),
@@ -344,6 +347,7 @@ impl Lead {
         // Contact with homes does not carry over from an earlier term.
         self.contacts.clear();
         self.leading_since = now;
+        self.first_report_at = None;
         self.inherited_leases_end = now + self.effective_lease().wait_out();
         // Journal this lead's lease duration, if it is longer than the recorded one.
         self.record_lease(now, out);

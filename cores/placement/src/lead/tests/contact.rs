@@ -147,9 +147,23 @@ fn copy_that_is_reported_after_the_suspension_is_stopped_with_an_event() {
     let brief = harness.held(harness.token()).remove(0);
     let mut harness = Harness::from_journal(std::mem::take(&mut harness.journal));
     let spec = harness.lead.mandates().next().unwrap().1.spec.clone();
+    harness.send_report(N2, 1_000, vec![]);
     harness.tick_after(Micros::from_secs(1));
     assert!(has_close(&harness.send_report(N1, 900, vec![HeldReplica { brief, spec }])));
     assert!(harness.notes.contains(&LeadNote::HomeLost(replica())), "{:?}", harness.notes);
+}
+
+#[test]
+fn slow_start_of_a_term_does_not_count_as_silence_of_the_home() {
+    let mut harness = Harness::with_lost_after();
+    let brief = harness.held(harness.token()).remove(0);
+    let mut harness = Harness::from_journal(std::mem::take(&mut harness.journal));
+    let spec = harness.lead.mandates().next().unwrap().1.spec.clone();
+    // The shell sends nothing until a majority has stored the term.
+    harness.tick_after(Micros::from_secs(1));
+    assert!(!has_close(&harness.send_report(N1, 900, vec![HeldReplica { brief, spec }])));
+    assert!(!has_close(&harness.tick_after(Micros::from_millis(100))));
+    assert!(has_close(&harness.tick_after(Micros::from_secs(1))));
 }
 
 fn with_limit(generation: u64, seconds: u64) -> WorkloadSpec {
