@@ -166,6 +166,7 @@ impl Home {
                 if stored_version.is_none_or(|version| version < (epoch, revision))
                     && self.can_store_backup(app, &records)
                 {
+                    out.extend(self.discarded_deletion(app, &records));
                     self.record(HomeRecord::BackupStored { app, epoch, revision, records }, out);
                 }
                 // Acknowledge only once the application is gone from here: a retired home must first get its
@@ -238,6 +239,7 @@ impl Home {
                     self.record(HomeRecord::BackupDropped { app }, out);
                 }
                 self.note_dropped(app, epoch);
+                self.tell_former_hub(app, epoch, out);
                 // The revision `u64::MAX` means that there is no backup.
                 let message = M::BackupStored { app, epoch, revision: u64::MAX };
                 out.push(HomeOutput::Send { to: from, message });

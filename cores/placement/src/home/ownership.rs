@@ -21,7 +21,7 @@ use codeco_protocol::workload::WorkloadSpec;
 
 use super::two_homes::{common_mandates, later_mandates, outranked_mandates};
 use super::validation::NUMBER_MAX;
-use super::{AdoptionPolicy, App, Home, HomeNote, HomeOutput, HomeRecord, ServiceSpec};
+use super::{AdoptionPolicy, App, AppBackup, Home, HomeNote, HomeOutput, HomeRecord, ServiceSpec};
 use crate::extensions::ExtensionChange;
 use crate::rules::Rule;
 
@@ -182,17 +182,36 @@ impl Home {
         records: &Opaque,
         out: &mut Vec<HomeOutput>,
     ) {
-        let Some(stored) =
-            self.backups.get(&app).filter(|it| it.epoch > epoch && it.epoch.owner != epoch.owner)
-        else {
-            return;
-        };
-        if [stored.epoch.owner, epoch.owner].iter().all(|home| self.peers.overview.hubs.contains(home)) {
-            for (to, records) in [(epoch.owner, &stored.records), (stored.epoch.owner, records)] {
-                let answer = BackupAnswer::Stored(records.clone());
-                out.push(HomeOutput::Send { to, message: ControlMessage::BackupReply { app, answer } });
-            }
+        if let Some(stored) = self.backup_of_later_hub(app, epoch) {
+            out.push(backup_reply(epoch.owner, app, &stored.records));
+            out.push(backup_reply(stored.epoch.owner, app, records));
         }
+    }
+
+    /// Passes a successor's backup to a former hub that asks for its own to be dropped, as the standby of both.
+    pub(super) fn tell_former_hub(&self, app: AppUid, epoch: Epoch, out: &mut Vec<HomeOutput>) {
+        if let Some(stored) = self.backup_of_later_hub(app, epoch) {
+            out.push(backup_reply(epoch.owner, app, &stored.records));
+        }
+    }
+
+    fn backup_of_later_hub(&self, app: AppUid, epoch: Epoch) -> Option<&AppBackup> {
+        let stored = self.backups.get(&app).filter(|it| it.epoch > epoch && it.epoch.owner != epoch.owner)?;
+        let is_hub = |home| self.peers.overview.hubs.contains(home);
+        (is_hub(&stored.epoch.owner) && is_hub(&epoch.owner)).then_some(stored)
+    }
+
+    /// Returns the event for a deletion that this home has completed, if another home's backup shows that the
+    /// application lives on. A take-over may start from a backup that lacks the deletion.
+    pub(super) fn discarded_deletion(&self, app: AppUid, records: &[u8]) -> Option<HomeOutput> {
+        let deleted = self.tombstones.of(app).filter(|epoch| epoch.owner == self.config.id)?;
+        // With a stored backup, the event has already been reported.
+        if self.apps.contains_key(&app) || self.backups.contains_key(&app) {
+            return None;
+        }
+        let other = App::from_backup(app, records).filter(|it| !it.deleting && it.epoch > deleted)?;
+        let (name, kept) = (other.spec.context.name, other.epoch.owner);
+        Some(HomeOutput::Note(HomeNote::ChangeConflict { app, name, kept, discarded: deleted.owner }))
     }
 
     /// Handles another hub's backup that a standby has passed on. One of the two must have taken over from the other.
@@ -203,6 +222,7 @@ impl Home {
         records: &[u8],
         out: &mut Vec<HomeOutput>,
     ) {
+        out.extend(self.discarded_deletion(uid, records));
         let Some(local) = self.app(uid).filter(|app| app.backup_recipients.contains(&standby)) else {
             return;
         };
@@ -330,6 +350,11 @@ impl Home {
         }
         self.announce_epoch(uid, epoch, out);
     }
+}
+
+fn backup_reply(to: MemberId, app: AppUid, records: &Opaque) -> HomeOutput {
+    let answer = BackupAnswer::Stored(records.clone());
+    HomeOutput::Send { to, message: ControlMessage::BackupReply { app, answer } }
 }
 
 pub(super) fn log_record(app: AppUid, log: &ChangeLog) -> HomeRecord {

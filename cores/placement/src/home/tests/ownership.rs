@@ -274,6 +274,20 @@ fn take_over_stands_against_a_change_that_its_backup_lacked_and_reports_it() {
 }
 
 #[test]
+fn take_over_is_reported_once_by_a_former_home_that_has_completed_a_deletion() {
+    let mut members = Members::new();
+    members.0[0].home.replay(&HomeRecord::Removed { app: APP });
+    let hub = &mut members.0[1];
+    hub.feed_peers(&[], &[]);
+    let backup = hub.home.backup(APP).unwrap().app(APP).unwrap();
+    hub.home.take_over(hub.now, APP, &backup, &mut vec![]).unwrap();
+    members.run(ALL);
+    members.apply(1, version(2), 10);
+    members.run(ALL);
+    assert_eq!((members.homes(ALL), members.conflicts()), (vec![(1, 2)], vec![id(0)]));
+}
+
+#[test]
 fn adopter_gives_the_former_home_time_before_it_offers_to_a_reconnected_cluster() {
     let (_, mut adopter, _) = adoption::adopted();
     adopter.feed(HomeInput::Clusters(vec![]));

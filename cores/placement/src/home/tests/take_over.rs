@@ -95,3 +95,24 @@ fn former_hub_steps_down_by_way_of_a_standby_and_its_change_is_reported() {
         assert_eq!(notes.any(|note| matches!(note, HomeNote::ChangeConflict { .. })), has_changed);
     }
 }
+
+#[test]
+fn former_hub_that_has_completed_a_deletion_hears_of_the_take_over_from_a_standby() {
+    let (mut old, mut standby) = home_and_keeper(PartitionPolicy::Fence);
+    standby.feed(HomeInput::Peers(PeerOverview { hubs: [OLD, HOME].into(), ..PeerOverview::default() }));
+    let mut hub = Fixture::new();
+    hub.feed_keepers(&[KEEPER]);
+    take_over(&mut hub, &old).unwrap();
+    for _ in 0..20 {
+        let sent = hub.advance(Micros::from_secs(1));
+        exchange(&mut [(HOME, &mut hub), (KEEPER, &mut standby)], HOME, sent);
+    }
+
+    let app = AppUid(1);
+    let drop = M::DropBackup { app, epoch: old.home.app(app).unwrap().epoch };
+    old.home.replay(&HomeRecord::Removed { app });
+    exchange(&mut [(OLD, &mut old), (KEEPER, &mut standby)], OLD, vec![(KEEPER, drop)]);
+    let is_conflict =
+        |note: &HomeNote| matches!(note, HomeNote::ChangeConflict { kept: HOME, discarded: OLD, .. });
+    assert!(old.notes.iter().any(is_conflict), "{:?}", old.notes);
+}
