@@ -28,11 +28,13 @@ fn assured_channel_keeps_its_rate_beside_a_flood_and_one_too_many_is_refused() {
         let mut pair = Pair::new(&lab.fleet, name, ["edge-1", "edge-2"]);
         pair.channel()["serviceClass"] = "ASSURED".into();
         pair.channel()["advancedChannelSettings"] = json!({ "minBandwidth": rate });
-        pair.manifest["spec"]["codecoapp-msspec"][1]["podspec"]["containers"][0]["ports"] =
-            json!([{ "containerPort": 9000 }]);
         pair
     };
-    let (video, too_much) = (assured("video", "20M").apply(&lab.fleet), assured("more", "40M"));
+    // Only one server declares the port, because two on one node would not fit whatever their bandwidth.
+    let mut video = assured("video", "20M");
+    video.manifest["spec"]["codecoapp-msspec"][1]["podspec"]["containers"][0]["ports"] =
+        json!([{ "containerPort": 9000 }]);
+    let (video, too_much) = (video.apply(&lab.fleet), assured("more", "40M"));
     let greedy = Pair::new(&lab.fleet, "greedy", ["edge-1", "edge-2"]).calling("video").apply(&lab.fleet);
     let refusal = too_much.try_apply(&lab.fleet).unwrap_err();
     assert!(
