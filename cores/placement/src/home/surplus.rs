@@ -51,10 +51,10 @@ impl Home {
         if held.recalling {
             return None;
         }
-        if held.rolling.is_some() {
+        if let Some(pick) = held.rolling {
             let may_overlap = service.spec.partition == PartitionPolicy::Autonomous
                 && held.phase == Some(RunPhase::Starting)
-                && held.reported_generation() == Some(service.spec.generation)
+                && held.reported_generation() >= Some(pick.generation)
                 && !self.is_leaving(held);
             return may_overlap.then_some(Cover::Overlapping);
         }

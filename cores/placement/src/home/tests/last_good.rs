@@ -448,6 +448,19 @@ fn surplus_replica_that_is_being_updated_is_the_cover_of_last_resort() {
 }
 
 #[test]
+fn surplus_replica_that_is_being_updated_stays_the_cover_during_a_rollback() {
+    let placement = |replicas| format!("replicas: {replicas}, disruptionBudget: {{maxUnavailable: 2}}");
+    let mut fleet = with_bad_version(1, &placement(2));
+    fleet.apply(manifest(2, &placement(1)));
+    fleet.mute = vec![0];
+    fleet.apply(manifest(1, &placement(1)));
+    assert!(!is_recalled(&fleet, 1));
+    fleet.mute.clear();
+    fleet.run(4);
+    assert!(is_recalled(&fleet, 1));
+}
+
+#[test]
 fn lost_replica_gets_the_last_good_version_although_the_failed_one_fits_nowhere() {
     let rollout = "replicas: 3, rollout: {waves: [1], soak: 10s, progressDeadline: 20s}";
     let mut fleet = Fleet::running(3, manifest(1, rollout));
