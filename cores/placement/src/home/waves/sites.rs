@@ -304,6 +304,8 @@ impl Site {
     }
 
     fn judge(&mut self, now: BootTime, policy: &Policy, survey: &Survey) -> SiteState {
+        let is_idle = survey.parked + survey.added > 0 && survey.serving == survey.parked;
+        let is_in_doubt = is_idle && self.crash_loop.pause(now);
         let stability = self.crash_loop.observe(now, policy, survey.relapses, survey.relapsed);
         let has_broken_copy = survey.failed + survey.stuck > 0 || stability == Stability::CrashLooping;
         if self.state == SiteState::Failed && has_broken_copy {
@@ -314,8 +316,8 @@ impl Site {
         if survey.is_updated() && !self.has_shown_failure {
             self.awaited = None;
             return match stability {
-                Stability::Steady => SiteState::Updated,
-                Stability::Relapsed => SiteState::Unready,
+                Stability::Steady if !is_in_doubt => SiteState::Updated,
+                Stability::Steady | Stability::Relapsed => SiteState::Unready,
                 Stability::CrashLooping => SiteState::Failed,
             };
         }
@@ -412,6 +414,17 @@ mod tests {
     fn failure_outlasts_the_parking_of_its_replicas() {
         let serving = Survey { is_reachable: true, serving: 1, ..Survey::default() };
         assert_eq!(states(Site::failed(), [Survey { parked: 1, ..serving }, serving]), [Failed, Updated]);
+    }
+
+    #[test]
+    fn time_without_running_copies_does_not_end_a_crash_loop() {
+        let serving = Survey { is_reachable: true, serving: 1, ..Survey::default() };
+        let [once, twice] = [1, 2].map(|relapses| Survey { relapses, ..serving });
+        let parked = Survey { parked: 1, ..serving };
+        let surveys = [once, twice, parked, parked, parked, serving, serving];
+        assert_eq!(states(admitted(), surveys)[4..], [Unready, Updated, Updated]);
+        assert_eq!(states(admitted(), [once, twice, parked, parked, parked, once])[5], Failed);
+        assert_eq!(states(admitted(), [once, parked]), [Unready, Updated], "one restart is no crash loop");
     }
 
     #[test]

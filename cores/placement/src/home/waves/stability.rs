@@ -96,6 +96,16 @@ impl CrashLoopDetector {
         })
     }
 
+    /// Keeps repeated relapses in force while scaling has left no copy running, because that time proves nothing.
+    /// Returns `true` if there are any.
+    pub(super) fn pause(&mut self, now: BootTime) -> bool {
+        let is_relapsing = self.is_relapsing();
+        if is_relapsing && let Some(streak) = &mut self.streak {
+            streak.last_unready = now;
+        }
+        is_relapsing
+    }
+
     /// `relapses` is the highest count of any one copy, so that restarting the nodes in turn is no crash loop.
     /// `relapsed` counts the copies that have not recovered. One that starts for the first time is no sign of a crash.
     pub(super) fn observe(
