@@ -6,15 +6,19 @@
 
 mod client;
 mod commands;
+mod completion;
 mod contexts;
 mod convert;
 mod daemons;
 mod dev;
 mod device_flow;
 mod failure;
+mod help;
 #[doc(hidden)]
 pub mod hostile;
 mod install;
+mod jsonpath;
+mod kubectl;
 pub mod kubernetes;
 pub mod local;
 mod manual;
@@ -35,10 +39,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
+use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 
 use failure::{ExitClass, Failure};
+use kubectl::CommandLine;
 use session::Session;
 
 /// Place applications on many edge clusters, and explain each placement.
@@ -92,6 +98,13 @@ enum Command {
     Completion {
         /// Shell to generate the script for.
         shell: Shell,
+    },
+    /// Print the kinds or names that complete a command line. The completion scripts call this.
+    #[command(hide = true)]
+    CompleteName {
+        /// The words after `codeco`, up to the one that is being typed.
+        #[arg(last = true)]
+        words: Vec<String>,
     },
     /// Write the manual pages, one for each command.
     Manual {
@@ -178,9 +191,13 @@ fn parse(arguments: Vec<OsString>) -> Result<Cli, clap::Error> {
 
 /// Parses `arguments`, runs the command and prints any error.
 fn run(arguments: impl IntoIterator<Item = OsString>, mut session: Session<'_>) -> ExitClass {
-    let cli = match parse(arguments.into_iter().collect()) {
+    let arguments: Vec<OsString> = arguments.into_iter().collect();
+    let cli = match parse(arguments.clone()) {
         Ok(cli) => cli,
-        Err(error) => return print_clap_error(&error, &mut session),
+        Err(error) => match recover(error, &arguments, &mut session) {
+            Ok(cli) => cli,
+            Err(class) => return class,
+        },
     };
     session.context = cli.context.filter(|name| !name.is_empty());
     if let Some(path) = cli.contexts.filter(|path| !path.is_empty()) {
@@ -191,12 +208,52 @@ fn run(arguments: impl IntoIterator<Item = OsString>, mut session: Session<'_>) 
         session.agent = agent;
         dispatch(cli.command, &mut session)
     });
-    let Err(failure) = result else { return ExitClass::Done };
+    result.map_or_else(|failure| report(&failure, &mut session), |()| ExitClass::Done)
+}
+
+fn report(failure: &Failure, session: &mut Session<'_>) -> ExitClass {
     if !failure.class.is_silent() {
         // If standard error is closed too, only the exit code reports the failure.
         let _ = session.stderr.write_all(failure.to_text().as_bytes());
     }
     failure.class
+}
+
+/// Handles a command line that the parser has refused: it may be one of kubectl, or ask for help. Otherwise prints the
+/// error, and returns the exit code.
+fn recover(
+    mut error: clap::Error,
+    arguments: &[OsString],
+    session: &mut Session<'_>,
+) -> Result<Cli, ExitClass> {
+    let Some((program, rest)) = arguments.split_first() else {
+        return Err(print_clap_error(&error, session));
+    };
+    let mut line = CommandLine::new(rest.iter().map(|argument| argument.to_string_lossy().into_owned()));
+    let is_help =
+        matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand);
+    if is_help && line.words().iter().all(|word| word == "help") {
+        let help = help::overview(&Cli::command().bin_name(program.to_string_lossy()));
+        let (stream, class): (&mut dyn io::Write, _) = if error.use_stderr() {
+            (session.stderr, ExitClass::Usage)
+        } else {
+            (session.stdout, ExitClass::Done)
+        };
+        let _ = stream.write_all(help.as_bytes());
+        return Err(class);
+    }
+    if let Some(rewritten) = line.rewrite() {
+        match parse(
+            std::iter::once(program.clone()).chain(rewritten.into_iter().map(OsString::from)).collect(),
+        ) {
+            Ok(cli) => return Ok(cli),
+            Err(next) => error = next,
+        }
+    }
+    Err(match line.refusal().filter(|_| error.use_stderr()) {
+        Some(failure) => report(&failure, session),
+        None => print_clap_error(&error, session),
+    })
 }
 
 fn dispatch(command: Command, session: &mut Session<'_>) -> Result<(), Failure> {
@@ -211,7 +268,10 @@ fn dispatch(command: Command, session: &mut Session<'_>) -> Result<(), Failure> 
         Command::Console(command) => command.run(session),
         Command::Top(command) => command.run(session),
         Command::Ask(command) => command.run(session),
-        Command::Completion { shell } => completion(shell, session),
+        Command::Completion { shell } => {
+            Ok(session.stdout.write_all(completion::script(shell, Cli::command()).as_bytes())?)
+        }
+        Command::CompleteName { words } => completion::complete_name(&words, session),
         Command::Manual { folder } => manual::write_pages(Cli::command(), &folder),
     }
 }
@@ -225,11 +285,4 @@ fn print_clap_error(error: &clap::Error, session: &mut Session<'_>) -> ExitClass
     }
     let _ = session.stdout.write_all(text.as_bytes());
     ExitClass::Done
-}
-
-fn completion(shell: Shell, session: &mut Session<'_>) -> Result<(), Failure> {
-    // Generate into a buffer, because clap panics on a write error such as a closed pipe.
-    let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Cli::command(), "codeco", &mut script);
-    Ok(session.stdout.write_all(&script)?)
 }

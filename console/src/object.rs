@@ -49,11 +49,35 @@ const WORDS: &[(Kind, &[&str])] = &[
     (Kind::Usage, &["usage", "usage", "use"]),
 ];
 
+/// The kinds of Kubernetes that stand for one of ours.
+const KUBERNETES_WORDS: &[(Kind, &[&str])] = &[
+    (Kind::Replica, &["pod", "pods", "po"]),
+    (Kind::App, &["deployment", "deployments", "deploy", "statefulset", "statefulsets", "sts"]),
+    (Kind::App, &["daemonset", "daemonsets", "ds", "job", "jobs", "cronjob", "cronjobs"]),
+    (Kind::Endpoint, &["service", "services", "svc"]),
+    (Kind::Scaler, &["horizontalpodautoscaler", "horizontalpodautoscalers", "hpa"]),
+];
+
+fn find_in(table: &[(Kind, &[&str])], word: &str) -> Option<Kind> {
+    let entry = table.iter().find(|(_, words)| words.iter().any(|known| known.eq_ignore_ascii_case(word)));
+    entry.map(|(kind, _)| *kind)
+}
+
 impl Kind {
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        WORDS.iter().map(|(kind, _)| *kind)
+    }
+
+    /// Returns `true` for a kind of Kubernetes, such as `pod`. An application may have such a name.
+    pub(crate) fn is_of_kubernetes(word: &str) -> bool {
+        find_in(KUBERNETES_WORDS, word).is_some()
+    }
+
     pub(crate) fn parse(word: &str) -> Result<Self, Failure> {
-        let lower = word.to_ascii_lowercase();
-        let entry = WORDS.iter().find(|(_, words)| words.contains(&lower.as_str()));
-        entry.map(|(kind, _)| *kind).ok_or_else(|| {
+        find_in(WORDS, word).or_else(|| find_in(KUBERNETES_WORDS, word)).ok_or_else(|| {
+            if let Some(equivalent) = crate::kubectl::equivalent_of_kind(word) {
+                return Failure::usage(format!("there is no kind of object {word:?}")).next(equivalent);
+            }
             let plurals: Vec<&str> = WORDS.iter().filter_map(|(_, words)| words.get(1).copied()).collect();
             Failure::usage(format!("there is no kind of object {word:?}"))
                 .next(format!("kinds: {}; short: no, rs, cl, ev, de, ac, ln, ch, ep, mo", plurals.join(", ")))
@@ -158,11 +182,13 @@ mod tests {
             ("Apps web", Kind::App, Some("web")),
             ("rs/web/origin-0", Kind::Replica, Some("web/origin-0")),
             ("no", Kind::Node, None),
+            ("pods", Kind::Replica, None),
+            ("deploy/web", Kind::App, Some("web")),
             ("cl/edge-1", Kind::Cluster, Some("edge-1")),
         ] {
             assert_eq!(parse(&words(text)).unwrap(), (kind, name.map(ToOwned::to_owned)), "{text}");
         }
-        for wrong in ["pods", "app/", "app/web more", "app web more"] {
+        for wrong in ["secrets", "app/", "app/web more", "app web more"] {
             assert!(parse(&words(wrong)).is_err(), "{wrong}");
         }
         assert!(name_of(&words("node/n1"), Kind::App).is_err());

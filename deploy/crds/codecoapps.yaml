@@ -1143,7 +1143,7 @@ spec:
                 type: string
               conditions:
                 default: []
-                description: '`Accepted` and `Ready`, and those of `Reconciling`, `Stalled`, `Complete`, `Failed`, `RolledBack` and `Bypassed` that hold. An application with needs also has `SourcesAvailable`.'
+                description: '`Accepted`, `Ready` and `Healthy`, and those of `Reconciling`, `Stalled`, `Complete`, `Failed`, `RolledBack` and `Bypassed` that hold. An application with needs also has `SourcesAvailable`.'
                 items:
                   description: A status condition of a Kubernetes object.
                   properties:

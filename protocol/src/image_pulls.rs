@@ -190,15 +190,9 @@ impl ImageFailure {
             Self::PullFailed => "PullFailed",
         }
     }
-
-    /// Returns the reason that a replica's message names. A node's fact has no other place for it.
-    #[must_use]
-    pub fn named_in(message: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|reason| message.contains(&reason.to_string()))
-    }
 }
 
-/// The form for messages.
+/// The code in a node's message, which [`crate::compat::sentences::start_failure_in`] reads.
 impl fmt::Display for ImageFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "({})", self.name())

@@ -196,6 +196,31 @@ fn hub_and_agent_start_no_task_outside_their_trees() {
     }
 }
 
+/// Returns the lines of a source file, up to its tests, that search a text for several words.
+fn phrase_searches(source: &str) -> Vec<&str> {
+    let searches_phrase = |line: &str| {
+        let calls = ["contains", "starts_with", "ends_with", "strip_prefix", "strip_suffix", "split_once"];
+        let argument = |call: &str| line.split_once(&format!(".{call}(\""))?.1.split('"').next();
+        let is_phrase = |text: &str| text.contains(' ') && text.contains(char::is_alphabetic);
+        calls.into_iter().filter_map(argument).any(is_phrase)
+    };
+    let product = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or(source);
+    product.lines().map(str::trim).filter(|line| searches_phrase(line)).collect()
+}
+
+#[test]
+fn code_that_decides_or_reports_status_searches_no_sentence() {
+    assert_eq!(phrase_searches("if why.contains(\" is held by \") {").len(), 1);
+    let folders = ["cores", "actors/src/acm", "actors/src/swm", "hub/src/kubernetes", "console/src/commands"];
+    for file in folders.into_iter().flat_map(|folder| files(&root().join(folder), "rs")) {
+        let is_test =
+            file.strip_prefix(root()).unwrap().iter().any(|part| part == "tests" || part == "tests.rs");
+        let source = std::fs::read_to_string(&file).unwrap();
+        let found = if is_test { Vec::new() } else { phrase_searches(&source) };
+        assert_eq!(found, [""; 0], "{}: use an enum, or protocol/src/compat/sentences.rs", file.display());
+    }
+}
+
 #[test]
 fn comments_begin_with_their_subject_and_not_with_a_question_word() {
     let question_words =

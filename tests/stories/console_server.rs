@@ -153,6 +153,9 @@ fn console_acts_and_follows_the_fleet_across_a_dead_hub() {
     let preview = page.post("console/actions/preview", &scale).json();
     assert_eq!(preview["command"], "codeco scale app/web --service main --replicas 2");
     assert!(preview["effect"].to_string().contains("1 replica will start: main-1 on edge-1/"), "{preview}");
+    let drain = json!({"kind": "drain", "cluster": "edge-1", "node": "node-1"});
+    let effect = page.post("console/actions/preview", &drain).json()["effect"].to_string();
+    assert!(effect.contains("block the drain") && !effect.contains("will move"), "{effect}");
     assert_eq!(stage.list(&["get", "apps"])[0]["generation"], 1);
     let outcome = page.post("console/actions/run", &scale).json();
     assert!(outcome["output"].as_str().unwrap().contains("configured (generation 2"), "{outcome}");

@@ -30,7 +30,7 @@ fn apply(cluster: &Cluster, manifest: &str) {
     cluster.kubectl(&["apply", "-f", "-"], manifest).unwrap();
 }
 
-/// Returns the conditions of an object's present generation after `Accepted`, and then its message.
+/// Returns the conditions of an object's present generation that delivery tools read, and then its message.
 fn verdict(cluster: &Cluster, name: &str) -> String {
     let object: Value =
         serde_json::from_str(&kubectl(cluster, &format!("get codecoapp {name} -o json"))).unwrap();
@@ -38,7 +38,8 @@ fn verdict(cluster: &Cluster, name: &str) -> String {
     if status["observedGeneration"] != object["metadata"]["generation"] {
         return "not observed".to_owned();
     }
-    let conditions = status["conditions"].as_array().unwrap().iter().skip(1);
+    let conditions =
+        status["conditions"].as_array().unwrap().iter().skip(1).filter(|it| it["type"] != "Healthy");
     let words: Vec<String> = conditions.map(|it| format!("{}={}", it["type"], it["status"])).collect();
     format!("{}: {}", words.join(" ").replace('"', ""), status["errorMsg"].as_str().unwrap_or_default())
 }
@@ -55,6 +56,25 @@ pub(crate) fn await_verdict(fleet: &Fleet, cluster: &Cluster, name: &str, condit
             Ok(())
         } else {
             Err(found)
+        }
+    });
+    awaited.unwrap();
+    await_same_health(fleet, cluster, name);
+}
+
+/// Waits until the condition `Healthy` shows the health of `codeco get apps`, if the object has been accepted.
+fn await_same_health(fleet: &Fleet, cluster: &Cluster, name: &str) {
+    let path = r#"jsonpath={.status.conditions[?(@.type=="Healthy")].reason}"#;
+    let awaited = fleet.until(&format!("the object {name} has its application's health"), |fleet| {
+        let shown = kubectl(cluster, &format!("get codecoapp {name} -o {path}"));
+        let apps = fleet.apps().unwrap_or_default();
+        match apps
+            .iter()
+            .find(|app| app.name.as_str() == name && app.object.is_some())
+            .and_then(|app| app.health)
+        {
+            Some(health) if health.label() != shown => Err(format!("{shown:?} instead of {health:?}")),
+            _ => Ok(()),
         }
     });
     awaited.unwrap();

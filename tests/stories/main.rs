@@ -27,6 +27,7 @@ mod features;
 mod federation;
 mod gitops;
 mod handover;
+mod health;
 mod homes;
 mod hostile;
 mod hubless;
@@ -34,6 +35,7 @@ mod identity;
 mod kepler;
 mod keycloak;
 mod kinds;
+mod kubectl_habits;
 mod kubernetes;
 mod kubernetes_bed;
 mod kubernetes_examples;
@@ -203,6 +205,8 @@ fn main() -> ExitCode {
             reasons::STORIES,
             rollout::STORIES,
             same_node::STORIES,
+            health::STORIES,
+            kubectl_habits::STORIES,
             waves::STORIES,
             walls::STORIES,
             watching::STORIES,

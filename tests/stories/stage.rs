@@ -262,9 +262,7 @@ impl Stage {
     pub(crate) fn tokens(&self) -> BTreeMap<String, String> {
         let mut replicas = self.list(&["get", "replicas", "-A"]);
         // Skip replaced copies, which stay listed for as long as their node reports them.
-        let is_replaced =
-            |r: &Value| r["message"].as_str().is_some_and(|message| message.contains("a further copy"));
-        replicas.retain(|replica| !is_replaced(replica));
+        replicas.retain(|replica| replica["extraCopy"] != true);
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), ToOwned::to_owned);
         let named = replicas.iter().map(|r| {
             let name = format!("{}/{}-{}", text(&r["app"]), text(&r["service"]), r["index"]);

@@ -68,9 +68,11 @@ fn failed_version_is_rolled_back_and_stays_out() {
     }
     stage.event("hub", "RolledBack", said, 1);
     stage.await_output(&["rollout", "status", "app/shop"], "generation 3 is in 1 of 1 cluster");
-    for command in [&["rollout", "status"][..], &["history"], &["explain"], &["describe"]] {
-        let output = stage.run(&[command, &["app/shop"]].concat()).ok();
-        assert!(output.contains(said), "{command:?}: {output}");
+    for (command, code) in
+        [(&["rollout", "status"][..], 1), (&["history"], 0), (&["explain"], 0), (&["describe"], 0)]
+    {
+        let output = stage.run(&[command, &["app/shop"]].concat());
+        assert!(output.code == code && output.stdout.contains(said), "{command:?}: {output:?}");
     }
     let again = stage.run(&["rollback", "app/shop"]).failed_with_exit_code(3);
     assert!(again.contains("an earlier version"), "the failed and the restored one are passed over: {again}");

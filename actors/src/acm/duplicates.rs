@@ -14,13 +14,14 @@ use codeco_fabric::process::{Member, Metric, catalog};
 use codeco_membership::{Liveness, View};
 use codeco_placement::home::{App, AppBackup, Home};
 use codeco_protocol::api::{Condition, ConditionStatus, EventType};
+use codeco_protocol::compat::sentences::tracking_failure;
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::PartitionPolicy;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::answers::{display_name, tracking_failure};
+use super::answers::display_name;
 use super::directory::own_node_view;
 
 /// Interval between scans.

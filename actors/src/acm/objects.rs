@@ -166,11 +166,7 @@ impl KubernetesObjects {
             else {
                 continue;
             };
-            entry.next = format!(
-                "look at the logs of the new copy to see why it fails; then undo or mend the change in the source of \
-                 {object}, or with `kubectl -n {} edit codecoapp {}`",
-                object.namespace, object.name
-            );
+            entry.next = super::changes::revert_in_object(&object);
         }
     }
 
@@ -191,6 +187,7 @@ mod tests {
         objects.insert(("shop".to_owned(), "web".to_owned()), "1".to_owned());
         let mut entries = ["web", "other"].map(|app| Attention {
             cause: AttentionCause::RolloutStopped,
+            reason: None,
             message: String::new(),
             since: None,
             count: 1,

@@ -5,12 +5,14 @@
 //! next agent sees only a neighbour from its own cluster.
 
 use codeco_api::reasons::NodeVerdicts;
+use codeco_fabric::evidence::words;
 use codeco_fabric::peers::{ActorRequest, InspectReply, InspectRequest, SharedState};
 use codeco_fabric::privacy::Standing;
 use codeco_protocol::api::{
     CheckUp, DecisionLevel, DecisionView, EventView, ReceiverView, RunView, ScalerView, TrafficStatus,
     TrafficView,
 };
+use codeco_protocol::compat::sentences::scaling_without_reason;
 use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_protocol::privacy::{Fate, Topic, without_figures};
 use codeco_protocol::wire;
@@ -202,8 +204,9 @@ fn reduce_decision(decision: &mut DecisionView) {
         candidate.filtered_by.iter_mut().chain(&mut candidate.failed_filters).for_each(hide);
     }
     decision.filters.iter_mut().for_each(|filter| hide(&mut filter.reason));
-    if let Some((chosen, (cause, _))) = decision.chosen.as_ref().zip(decision.reason.split_once(": ")) {
-        decision.reason = format!("{cause}: chose {chosen}, by scores that are private");
+    if let Some(chosen) = &decision.chosen {
+        let cause = words::cause(decision).map(|cause| format!("{cause}: ")).unwrap_or_default();
+        decision.reason = format!("{cause}chose {chosen}, by scores that are private");
     }
     hide(&mut decision.reason);
 }
@@ -224,9 +227,9 @@ fn reduce_events(events: &mut Vec<EventView>) {
 
 /// Returns the message of a [`SCALED`] event with its service and its counts alone.
 fn without_reason(message: &str) -> String {
-    match message.splitn(3, ": ").collect::<Vec<_>>()[..] {
-        [service, counts, _] => format!("{service}: {counts}: {PRIVATE_REASON}"),
-        _ => PRIVATE_REASON.to_owned(),
+    match scaling_without_reason(message) {
+        Some(counts) => format!("{counts}: {PRIVATE_REASON}"),
+        None => PRIVATE_REASON.to_owned(),
     }
 }
 

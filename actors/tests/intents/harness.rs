@@ -314,7 +314,7 @@ impl Harness {
         app.replicas
             .iter()
             .filter(|((name, _), replica)| name.as_str() == service && replica.mandate.is_none())
-            .find_map(|(_, replica)| replica.waiting.clone())
+            .find_map(|(_, replica)| Some(replica.waiting.clone()?.message))
     }
 
     /// Returns the newest decision about a service at the level `by` (choice of a cluster or of a node), as

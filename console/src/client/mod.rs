@@ -21,6 +21,7 @@ use codeco_api::fleet::Filter;
 use codeco_api::{EndpointView, FILE_NAME_HEADER, IF_GENERATION_HEADER, MEMBER_HEADER, PATH_PREFIX};
 use codeco_fabric::http::client::{self, Proxy};
 use codeco_protocol::api::{ErrorBody, List, codes};
+use codeco_protocol::compat::sentences::home_api_in;
 use codeco_protocol::ids::{Identity, Role};
 use codeco_transport::identity::{ExpectedPeer, TokenKey};
 use parking_lot::Mutex;
@@ -215,7 +216,9 @@ impl Client {
         let mut page =
             Filter { limit: Some(PAGE_ITEMS), continue_from: Some(String::new()), ..filter.clone() };
         let mut list: List<T> = match self.list(path, &page) {
-            Err(refusal) if refusal.body.message.contains("`continue`") => return self.list(path, filter),
+            Err(refusal) if refusal.body.code == codes::INVALID_REQUEST.as_str() => {
+                return self.list(path, filter);
+            }
             first => first?,
         };
         for _ in 1..PAGES_MAX {
@@ -242,8 +245,7 @@ impl Client {
         body: &[u8],
         file: Option<&str>,
     ) -> Result<Vec<u8>, Failure> {
-        let is_named =
-            |endpoint: &&ApiEndpoint| refusal.body.message.contains(&format!(" {};", endpoint.server));
+        let is_named = |endpoint: &&ApiEndpoint| home_api_in(&refusal.body.message) == Some(&endpoint.server);
         let home = self
             .endpoints
             .iter()

@@ -125,7 +125,21 @@ impl Client {
     }
 
     pub(crate) fn why_not(&self, replica: &ReplicaView, place: &Place) -> Result<WhyNotView, Failure> {
-        let place = WhyNotQuery { cluster: Some(place.cluster.clone()), node: place.node.clone() };
+        self.ask_why_not(replica, place, None)
+    }
+
+    /// Asks whether any place other than `leaving` could take a replica now.
+    pub(crate) fn elsewhere(&self, replica: &ReplicaView, leaving: &Place) -> Result<WhyNotView, Failure> {
+        self.ask_why_not(replica, leaving, Some(true))
+    }
+
+    fn ask_why_not(
+        &self,
+        replica: &ReplicaView,
+        place: &Place,
+        elsewhere: Option<bool>,
+    ) -> Result<WhyNotView, Failure> {
+        let place = WhyNotQuery { cluster: Some(place.cluster.clone()), node: place.node.clone(), elsewhere };
         self.ask_with(
             &routes::WHY_NOT,
             &[&replica.namespace, &replica.app, &replica.service, &replica.index],

@@ -1,6 +1,6 @@
 //! `codeco apply`: creates or updates applications and classes of sources. A generation is the version number of an application.
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use codeco_hub::api::note_partial_change;
 use codeco_hub::fleet::Applied;
 use codeco_protocol::api::{CodecoApp, Submission, codes};
@@ -9,6 +9,7 @@ use codeco_protocol::objects::GivenObject;
 use super::bypass::BypassArg;
 use super::manifests::{explain_refused_objects, request_body};
 use super::plain::InputArgs;
+use super::plan::PlanArgs;
 use super::rollout::EmergencyArg;
 use super::waiting::{WaitArgs, Waiter};
 use crate::client::Client;
@@ -27,15 +28,39 @@ pub(crate) struct ApplyArgs {
     bypass: BypassArg,
     #[command(flatten)]
     emergency: EmergencyArg,
+    /// Change nothing.
+    #[arg(long, value_enum, value_name = "MODE", num_args = 0..=1, require_equals = true)]
+    #[arg(default_value = "none", default_missing_value = "server")]
+    dry_run: DryRun,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum DryRun {
+    /// Apply the manifests.
+    None,
+    /// Only validate them.
+    Client,
+    /// Show the plan, like `codeco plan`.
+    Server,
 }
 
 impl ApplyArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
+        if self.dry_run == DryRun::Server {
+            return PlanArgs::of(self.input).run(session);
+        }
         let (Submission { mut apps, classes, objects, warnings }, refusal) = self.input.read(session)?;
         if let Some(refusal) = refusal {
             return Err(refusal);
         }
         session.warn(&warnings)?;
+        if self.dry_run == DryRun::Client {
+            let classes = classes.iter().map(|class| format!("sourceclass/{}", class.name()));
+            for name in classes.chain(apps.iter().map(|app| format!("app/{}", app.metadata.name))) {
+                writeln!(session.stdout, "{name} is valid (dry run)")?;
+            }
+            return Ok(());
+        }
         super::receivers::warn_of_missing(session, &apps)?;
         let printed = super::classes::apply(session, &classes)?;
         apps.iter_mut().for_each(|app| self.emergency.declare_in(app));

@@ -1,12 +1,10 @@
 //! `codeco convert`: prints an application for the workloads of Kubernetes manifests.
 
-use std::path::PathBuf;
-
 use clap::{Args, ValueEnum};
 use codeco_protocol::api::{CodecoApp, Submission};
 use serde_json::{Value, json};
 
-use super::manifests::{read_objects, to_yaml};
+use super::manifests::{FileArgs, read_objects, to_yaml};
 use super::plain::ConversionArgs;
 use crate::convert::Losses;
 use crate::failure::Failure;
@@ -14,10 +12,10 @@ use crate::session::Session;
 
 /// Arguments of `convert`.
 #[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("manifests").required(true))]
 pub(crate) struct ConvertArgs {
-    /// Manifest file or directory; `-` is standard input. Can be repeated.
-    #[arg(short = 'f', long = "filename", required = true, value_name = "FILE")]
-    files: Vec<PathBuf>,
+    #[command(flatten)]
+    files: FileArgs,
     #[command(flatten)]
     conversion: ConversionArgs,
     /// Fail, as `apply` does, if the conversion changes behaviour in a way that is not accepted.

@@ -1,18 +1,18 @@
 //! `codeco delete`: deletes applications and classes of sources.
 
-use std::path::PathBuf;
-
 use clap::Args;
 use codeco_hub::api::note_partial_change;
-use codeco_protocol::api::Submission;
+use codeco_hub::fleet::Filter;
+use codeco_protocol::api::{AppView, Submission};
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 
 use super::NamespaceArg;
 use super::bypass::BypassArg;
-use super::manifests::{Input, read_input};
+use super::manifests::{FileArgs, Input, read_input};
 use super::plain::ConversionArgs;
 use super::replacing::Running;
 use super::waiting::{WaitArgs, Waiter};
+use crate::client::Client;
 use crate::convert::Losses;
 use crate::failure::Failure;
 use crate::object::{self, Kind, parse_arg};
@@ -21,12 +21,12 @@ use crate::session::Session;
 /// Arguments of `delete`.
 #[derive(Debug, Args)]
 pub(crate) struct DeleteArgs {
-    /// Applications to delete: app/A app/B, or app A B. A class of sources is sourceclass/NAME.
-    #[arg(num_args = 0.., required_unless_present = "files", conflicts_with = "files", value_name = "app/NAME")]
+    /// Applications to delete: app/A app/B, or app A B. A source class is sourceclass/NAME. With -f, the
+    /// applications and source classes in those files are deleted.
+    #[arg(num_args = 0.., required_unless_present = "manifests", conflicts_with = "manifests", value_name = "app/NAME")]
     object: Vec<String>,
-    /// Delete the applications defined in these files instead, and then their classes of sources.
-    #[arg(short, long = "filename", value_name = "FILE|-|DIR")]
-    files: Vec<PathBuf>,
+    #[command(flatten)]
+    files: FileArgs,
     /// Name that the application of these plain Kubernetes manifests was applied with.
     #[arg(long, conflicts_with = "object")]
     name: Option<AppName>,
@@ -40,17 +40,24 @@ pub(crate) struct DeleteArgs {
 
 impl DeleteArgs {
     fn read_files(&self, session: &mut Session<'_>) -> Result<Submission, Failure> {
-        let documents = match read_input(&self.files, session)? {
+        let namespace: Namespace = parse_arg(&self.namespace.namespace)?;
+        let documents = match read_input(&self.files, Some(&namespace), session)? {
             Input::Plain(documents) => documents,
             Input::Native(submission) if self.name.is_none() => return Ok(submission),
             Input::Native(_) => return Err(Failure::usage("--name is only for plain Kubernetes manifests")),
         };
-        let conversion = ConversionArgs::named(self.name.clone(), parse_arg(&self.namespace.namespace)?);
+        let conversion = ConversionArgs::named(self.name.clone(), namespace);
         let submission = conversion.convert(&documents, &mut Losses::default())?;
         for app in &submission.apps {
             Running::in_namespace_of(app, session)?.check_deletion(app)?;
         }
         Ok(submission)
+    }
+
+    /// Returns `true` if the objects have a kind of Kubernetes, as in `deployment/web`.
+    fn names_workloads(&self) -> bool {
+        let prefixes = self.object.iter().filter_map(|word| Some(word.split_once('/')?.0));
+        self.object.first().map(String::as_str).into_iter().chain(prefixes).any(Kind::is_of_kubernetes)
     }
 
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
@@ -64,6 +71,11 @@ impl DeleteArgs {
                 Kind::App => targets.push((parse_arg(&self.namespace.namespace)?, parse_arg(&name)?)),
                 // Classes are named as services are.
                 Kind::SourceClass => classes.push(parse_arg::<ServiceName>(&name)?.to_string()),
+                Kind::Replica => {
+                    return Err(Failure::usage("a replica cannot be deleted by itself").next(
+                        "replace it with `codeco restart app/NAME --service SERVICE`, or remove it with `codeco scale`",
+                    ));
+                }
                 other => {
                     return Err(Failure::usage(format!("{other} was found where app/NAME was expected")));
                 }
@@ -73,6 +85,9 @@ impl DeleteArgs {
             targets.push((parse_arg(&app.metadata.namespace)?, parse_arg(&app.metadata.name)?));
         }
         let client = self.bypass.client(session)?;
+        if self.names_workloads() {
+            targets.iter().try_for_each(|(namespace, name)| ensure_one_service(&client, namespace, name))?;
+        }
         let names: Vec<String> = targets.iter().map(|(_, name)| format!("app/{name}")).collect();
         // A closed output must not leave the file half deleted.
         let mut printed = Ok(());
@@ -91,5 +106,22 @@ impl DeleteArgs {
             writeln!(session.stdout, "app/{name} deleted")?;
         }
         Ok(())
+    }
+}
+
+/// Refuses to delete a whole application for a user who has named only one of its workloads.
+fn ensure_one_service(client: &Client, namespace: &Namespace, name: &AppName) -> Result<(), Failure> {
+    let filter = Filter { namespace: Some(namespace.clone()), app: Some(name.clone()), ..Filter::default() };
+    match client.list::<AppView>("apps", &filter)?.items.first() {
+        Some(app) if app.services.len() > 1 => {
+            let message = format!(
+                "app/{name} has {} services, not one workload; nothing was deleted",
+                app.services.len()
+            );
+            Err(Failure::usage(message).next(format!(
+                "delete them all with `codeco delete app/{name}`, or remove one with `codeco edit app/{name}`"
+            )))
+        }
+        _ => Ok(()),
     }
 }

@@ -15,10 +15,11 @@ use std::fmt::Write as _;
 use super::explain::awaited_weeks;
 use super::exposed::exposed_ports;
 use super::forbidden::forbidden_channels;
+use super::target::Target;
 use super::{NamespaceArg, exactly_one, now};
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::object::{self, Kind};
+use crate::object::Kind;
 use crate::render::clusters::voters;
 use crate::render::numbers::counted;
 use crate::render::numbers::{age, since};
@@ -50,16 +51,19 @@ pub(crate) struct DescribeArgs {
 
 impl DescribeArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let (kind, name) = object::parse(&self.object)?;
-        let name = name.ok_or_else(|| Failure::usage(format!("which {kind}? write {kind}/NAME")))?;
+        let Target { kind, name, namespace } = Target::find(session, &self.object, &self.namespace)?;
+        let name = name.ok_or_else(|| {
+            Failure::usage(format!("which {kind}? write {kind}/NAME"))
+                .next(format!("codeco get {}", kind.plural()))
+        })?;
         if kind != Kind::Actor && (self.member.is_some() || self.output.is_some()) {
             return Err(Failure::usage("--member and --output are for actors")
                 .next(format!("`codeco get {kind}/{name} -o json` has the fields of this object")));
         }
         let describer = Describer { client: session.client()?, now: now(), paint: session.paint };
         let text = match kind {
-            Kind::App => describer.app(&self.namespace, &name)?,
-            Kind::Replica => describer.replica(&self.namespace, &name)?,
+            Kind::App => describer.app(&namespace, &name)?,
+            Kind::Replica => describer.replica(&namespace, &name)?,
             Kind::Node => describer.node(&name)?,
             Kind::Source => describer.source(&name)?,
             Kind::Cluster => describer.cluster(&name)?,
@@ -157,6 +161,7 @@ impl Describer {
         let app: AppView = self.fetch_one(Kind::App, name, &filter)?;
         let replicas = self.client.list::<ReplicaView>("replicas", &filter)?.items;
         let mut text = app_fields(&app, self.now).render();
+        text.push_str(&super::problems::section(&self.client, &app));
         text.push_str("\nServices:\n");
         for service in &app.services {
             let (ready, wanted) = (service.replicas_ready, service.replicas_wanted);
@@ -344,6 +349,7 @@ fn app_fields(app: &AppView, now: WallTime) -> Fields {
         .if_known("Owner", app.object.as_ref().map(ToString::to_string))
         .if_known("Bypassed", app.object.as_ref().and_then(|object| object.bypass.clone()))
         .with("Status", app.status())
+        .if_known("Health", app.health.map(|health| health.label().to_owned()))
         .with("Ready", format!("{ready}/{wanted}"))
         .with("Profile", app.profile)
         .with("Clusters", clusters.join(", "))

@@ -12,7 +12,7 @@ use codeco_protocol::api::{
 use codeco_protocol::ids::{ClusterName, NodeName};
 use serde::Serialize;
 
-use super::fates::{Fate, tally};
+use super::fates::{Fate, Forecast, tally};
 use super::succession::Succession;
 use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
@@ -65,6 +65,11 @@ pub(crate) struct DrainArgs {
     /// Return as soon as the drain has begun.
     #[arg(long, conflicts_with = "timeout")]
     no_wait: bool,
+    /// kubectl needs these to drain a node. Here they are the default.
+    #[arg(long = "ignore-daemonsets", hide = true)]
+    _ignore_daemonsets: bool,
+    #[arg(long = "delete-emptydir-data", hide = true)]
+    _delete_emptydir_data: bool,
     /// Output format.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
@@ -110,7 +115,8 @@ impl DrainArgs {
             .into_iter()
             .partition(|row| is_of_a_predecessor(&target, row));
         let apps = apps_of(&client, &initial)?;
-        let mut warnings = data_warnings(&target, &initial, &apps);
+        let forecast = Forecast::of(&client, &initial, &apps, &target);
+        let mut warnings = [data_warnings(&target, &initial, &apps), forecast.warnings].concat();
         session.warn(&warnings)?;
         let succession = match &target {
             MaintenanceTarget::Node(cluster, node) => Succession::expected(&client, cluster, node)?,
@@ -120,7 +126,7 @@ impl DrainArgs {
         session.warn(&unreached_homes)?;
         warnings.extend(unreached_homes);
         if prints_progress {
-            let fates: Vec<Fate> = initial.iter().filter_map(|row| Fate::of(row, &apps, &target)).collect();
+            let fates: Vec<Fate> = forecast.fates.iter().map(|(fate, _)| *fate).collect();
             writeln!(session.stdout, "{target} draining, {}", tally(&fates))?;
         }
         if self.no_wait {

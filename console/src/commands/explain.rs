@@ -18,10 +18,12 @@ use codeco_protocol::ids::ServiceName;
 use self::questions::Question;
 use super::exposed::exposed_ports;
 use super::forbidden::forbidden_channels;
+use super::replica::ReplicaArg;
+use super::target::Target;
 use super::{NamespaceArg, now};
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::object::{Kind, name_of};
+use crate::object::Kind;
 use crate::render::explain::{later_decision_note, render};
 use crate::render::rollout::rollback_line;
 use crate::render::runs::last_runs;
@@ -31,7 +33,7 @@ use crate::session::{Output, Session};
 /// Arguments of `explain`.
 #[derive(Debug, Args)]
 pub(crate) struct ExplainArgs {
-    /// Application to explain: app/NAME or app NAME.
+    /// Application or replica to explain: app/NAME, or APP/SERVICE-INDEX as `codeco get replicas` shows it.
     #[arg(num_args = 1..=2, required = true, value_name = "app/NAME")]
     object: Vec<String>,
     /// Show only this service, with all scores.
@@ -60,8 +62,31 @@ pub(crate) struct ExplainArgs {
 }
 
 impl ExplainArgs {
-    pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let name = name_of(&self.object, Kind::App)?;
+    /// Returns the name of the application. The name of a replica also sets `--service` and `--index`.
+    fn resolve(&mut self, session: &Session<'_>) -> Result<String, Failure> {
+        let target = Target::find(session, &self.object, &self.namespace)?;
+        self.namespace = target.namespace;
+        match (target.kind, target.name) {
+            (Kind::App, Some(name)) => Ok(name),
+            (Kind::Replica, Some(name)) => {
+                let replica = ReplicaArg::new(vec!["replica".to_owned(), name], self.namespace.clone());
+                let (_, app, service, index) = replica.find(&session.client()?)?;
+                self.service = Some(service.to_string());
+                self.index = Some(index);
+                Ok(app.to_string())
+            }
+            (kind, Some(name)) => {
+                Err(Failure::usage(format!("{kind} was found where app/NAME was expected"))
+                    .next(format!("codeco describe {kind}/{name}")))
+            }
+            (_, None) => Err(Failure::usage("name the application whose placement is to be explained").next(
+                "write `codeco explain app/NAME`; the fields of a manifest are in docs/reference/manifest.md",
+            )),
+        }
+    }
+
+    pub(super) fn run(mut self, session: &mut Session<'_>) -> Result<(), Failure> {
+        let name = self.resolve(session)?;
         let filter = self.namespace.filter(Some(&name))?;
         let client = session.client()?;
         let mut list = client.list::<DecisionView>("decisions", &filter)?;

@@ -1,13 +1,25 @@
 //! The fate of each replica in a drain. The command and the console's preview count by it, so they agree.
 
-use codeco_protocol::api::{AppView, DataPolicy, Each, Partition, ReplicaPhase, ReplicaView, ServiceView};
+use std::collections::BTreeMap;
+
+use codeco_api::reasons::Place;
+use codeco_protocol::api::{
+    AppView, DataPolicy, Each, Partition, ReplicaPhase, ReplicaView, ServiceView, Standing,
+};
 
 use super::drain::{MaintenanceTarget, service_of};
+use crate::client::Client;
 use crate::render::numbers::counted;
+use crate::render::replicas::replica_name;
+
+/// Maximum number of services for which the leaders are asked.
+const SERVICES_ASKED_MAX: usize = 32;
 
 /// The fate of a replica in a drain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fate {
+    /// It should move, but no other node can take it.
+    Blocked,
     /// Its data is in the drained place, and it may not run there.
     StopsForData,
     /// Its service has one replica for each place.
@@ -17,6 +29,8 @@ pub(crate) enum Fate {
     /// It has `partitionPolicy: fence`.
     StopsAndMoves,
     Moves,
+    /// It should move, and the leaders have not told whether it can.
+    MayMove,
     EndsItsRun,
     /// Its data is in the drained cluster, where it runs on.
     HeldByData,
@@ -26,19 +40,21 @@ pub(crate) enum Fate {
 
 impl Fate {
     /// All fates, the gravest first.
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 10] = [
+        Self::Blocked,
         Self::StopsForData,
         Self::Stops,
         Self::FollowsItsSource,
         Self::StopsAndMoves,
         Self::Moves,
+        Self::MayMove,
         Self::EndsItsRun,
         Self::HeldByData,
         Self::Unknown,
     ];
 
     /// Returns `None` for a job that is not at work.
-    pub(crate) fn of(replica: &ReplicaView, apps: &[AppView], target: &MaintenanceTarget) -> Option<Self> {
+    pub(super) fn of(replica: &ReplicaView, apps: &[AppView], target: &MaintenanceTarget) -> Option<Self> {
         service_of(replica, apps).map_or(Some(Self::Unknown), |it| Self::in_service(replica, it, target))
     }
 
@@ -70,6 +86,8 @@ impl Fate {
             Self::FollowsItsSource => "will move if another node reaches the same source, and stop otherwise",
             Self::StopsAndMoves => "will stop first, and then start elsewhere",
             Self::Moves => "will move",
+            Self::MayMove => "can move only if another node fits, which is not known",
+            Self::Blocked => "will keep running there and block the drain, because no other node fits",
             Self::EndsItsRun => "will stay until the job's run ends",
             Self::HeldByData => "will keep running there and hold up the drain, because of data",
             Self::Unknown => "cannot be judged without the application's home",
@@ -77,12 +95,71 @@ impl Fate {
     }
 }
 
+/// The fates of the replicas in a place, checked against the leaders' present filters.
+pub(crate) struct Forecast<'a> {
+    pub(crate) fates: Vec<(Fate, &'a ReplicaView)>,
+    /// The reasons of each service that has no other place.
+    pub(crate) warnings: Vec<String>,
+}
+
+impl<'a> Forecast<'a> {
+    pub(crate) fn of(
+        client: &Client,
+        replicas: &'a [ReplicaView],
+        apps: &[AppView],
+        target: &MaintenanceTarget,
+    ) -> Self {
+        let leaving = match target {
+            MaintenanceTarget::Node(cluster, node) => {
+                Place { cluster: cluster.clone(), node: Some(node.clone()) }
+            }
+            MaintenanceTarget::Cluster(cluster) => Place { cluster: cluster.clone(), node: None },
+        };
+        let mut forecast = Self { fates: Vec::new(), warnings: Vec::new() };
+        let mut standings = BTreeMap::new();
+        for replica in replicas {
+            let Some(mut fate) = Fate::of(replica, apps, target) else { continue };
+            if matches!(fate, Fate::Moves | Fate::StopsAndMoves) {
+                let may_ask = standings.len() < SERVICES_ASKED_MAX;
+                let service = (&replica.namespace, &replica.app, &replica.service);
+                let ask =
+                    || if may_ask { forecast.ask(client, replica, &leaving) } else { Standing::NotAsked };
+                match *standings.entry(service).or_insert_with(ask) {
+                    Standing::Fits => {}
+                    Standing::Refused => fate = Fate::Blocked,
+                    _ => fate = Fate::MayMove,
+                }
+            }
+            forecast.fates.push((fate, replica));
+        }
+        forecast
+    }
+
+    fn ask(&mut self, client: &Client, replica: &ReplicaView, leaving: &Place) -> Standing {
+        let Ok(answer) = client.elsewhere(replica, leaving) else { return Standing::Silent };
+        if answer.standing == Standing::Refused {
+            let name = replica_name(replica);
+            let reasons = if answer.reasons.is_empty() {
+                "there is none".to_owned()
+            } else {
+                answer.reasons.join("; ")
+            };
+            self.warnings
+                .push(format!("{name} will block the drain, because no other node can take it ({reasons})"));
+        }
+        answer.standing
+    }
+}
+
 /// Counts the fates: `2 replicas to move, 1 to stop`.
 pub(super) fn tally(fates: &[Fate]) -> String {
     let count = |kinds: &[Fate]| fates.iter().filter(|fate| kinds.contains(fate)).count();
-    let mut clauses =
-        vec![format!("{} to move", counted(count(&[Fate::Moves, Fate::StopsAndMoves]), "replica"))];
+    let mut clauses = vec![format!(
+        "{} to move",
+        counted(count(&[Fate::Moves, Fate::StopsAndMoves, Fate::MayMove]), "replica")
+    )];
     let others = [
+        (count(&[Fate::Blocked]), "with no other place"),
         (count(&[Fate::Stops, Fate::StopsForData]), "to stop"),
         (count(&[Fate::FollowsItsSource]), "to follow a source or stop"),
         (count(&[Fate::EndsItsRun]), "to finish a run"),

@@ -1,8 +1,8 @@
 //! `codeco get`: lists objects.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use clap::builder::PossibleValue;
 use clap::{Args, ValueEnum};
 use codeco_api::ActorGroupView;
 use codeco_api::feed::ChangesQuery;
@@ -15,14 +15,16 @@ use codeco_protocol::api::{
 
 use super::changes::ChangeList;
 use super::manifests::to_yaml;
-use super::now;
 use super::queries::{QueryArgs, print_result};
+use super::target::Target;
 use super::watch::{RowPrinter, SeenRows};
+use super::{NamespaceArg, get_output, now};
 use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
-use crate::object::{self, Kind, parse_arg};
+use crate::jsonpath::{Path, Template};
+use crate::object::{Kind, parse_arg};
 use crate::render::numbers::seconds;
-use crate::render::{self, Row, TableOptions};
+use crate::render::{self, Row, TableOptions, Workload};
 use crate::session::{Output, Session};
 
 /// Poll interval of `--watch`.
@@ -31,26 +33,26 @@ const WATCH_PAUSE: Duration = Duration::from_secs(1);
 const NO_SOURCES_ADVICE: &str = "Nodes look only for the classes that `codeco get sourceclasses` lists. An admin adds \
                                  one with `codeco apply -f FILE`; docs/guides/devices.md has examples.";
 
-/// Output formats of `get`: the common ones, plus manifests.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// Output formats of `get`.
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum GetFormat {
     Common(Output),
     Manifest,
+    Name,
+    JsonPath(Template),
 }
 
-impl ValueEnum for GetFormat {
-    fn value_variants<'a>() -> &'a [Self] {
-        use Output::{Json, Table, Wide, Yaml};
-        &[Self::Common(Table), Self::Common(Wide), Self::Common(Json), Self::Common(Yaml), Self::Manifest]
-    }
-
-    fn to_possible_value(&self) -> Option<PossibleValue> {
-        match self {
-            Self::Common(output) => output.to_possible_value(),
-            Self::Manifest => {
-                Some(PossibleValue::new("manifest").help("Applications as they were applied, for `apply`"))
-            }
+fn parse_format(text: &str) -> Result<GetFormat, String> {
+    match text.split_once('=') {
+        Some(("jsonpath", template)) => Template::parse(template).map(GetFormat::JsonPath),
+        Some(("custom-columns" | "go-template", _)) => {
+            Err("use `codeco get KIND --columns FIELD,…` or -o jsonpath=TEMPLATE".to_owned())
         }
+        _ if text == "manifest" => Ok(GetFormat::Manifest),
+        _ if text == "name" => Ok(GetFormat::Name),
+        _ => Output::from_str(text, false)
+            .map(GetFormat::Common)
+            .map_err(|_| "expected table, wide, json, yaml, name, manifest or jsonpath=TEMPLATE".to_owned()),
     }
 }
 
@@ -96,12 +98,12 @@ pub(crate) struct GetArgs {
     /// Show only changes, events, decisions and runs newer than this, such as 90s, 30m or 2h.
     #[arg(long, value_parser = seconds, value_name = "TIME")]
     since: Option<u64>,
-    /// Filter nodes by labels or facts, in kubectl's selector syntax: zone=a,tier!=test,disk in
+    /// Filter apps and replicas by labels, or nodes by labels or facts, in kubectl's selector syntax: zone=a,tier!=test,disk in
     /// (ssd,nvme),!old,fact/os.
     #[arg(short = 'l', long)]
     selector: Option<String>,
-    /// Show only apps, replicas, nodes, sources or clusters with this phase or status, or events of this type. `down` is every
-    /// node that is not ready.
+    /// Show only apps, replicas, nodes, sources or clusters with this status, health, phase or reason, or events of
+    /// this type. `down` is every node that is not ready.
     #[arg(long)]
     state: Option<String>,
     /// Show only apps, replicas, nodes, sources, clusters, changes or events with this text in their name, labels or message.
@@ -118,9 +120,17 @@ pub(crate) struct GetArgs {
     /// Maximum number of objects to show. The newest are kept.
     #[arg(long)]
     limit: Option<u32>,
-    /// Output format.
-    #[arg(short, long, value_enum, default_value = "table")]
+    /// Output format: table, wide, json, yaml, name, jsonpath=TEMPLATE, or manifest for applications as they were
+    /// applied.
+    #[arg(short, long, value_parser = parse_format, default_value = "table")]
     output: GetFormat,
+    /// Sort by this JSONPath into the fields of -o json, such as .restarts or .metadata.name.
+    #[arg(long, value_parser = Path::parse, value_name = "PATH", conflicts_with_all = ["columns", "count_by"])]
+    sort_by: Option<Path>,
+    /// Leave out the header of the table.
+    #[arg(long, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true")]
+    #[arg(action = clap::ArgAction::Set, value_name = "BOOL", conflicts_with_all = ["watch", "columns", "count_by"])]
+    no_headers: bool,
     /// Keep running and print changes. JSON and YAML have one document per changed object.
     #[arg(short, long)]
     watch: bool,
@@ -146,12 +156,19 @@ impl GetArgs {
             worst: false,
             limit: None,
             output: GetFormat::Common(output),
+            sort_by: None,
+            no_headers: false,
             watch: false,
         }
     }
 
-    pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let (kind, name) = object::parse(&self.object)?;
+    pub(super) fn run(mut self, session: &mut Session<'_>) -> Result<(), Failure> {
+        let given =
+            NamespaceArg { namespace: self.namespace.as_deref().unwrap_or(NAMESPACE_DEFAULT).to_owned() };
+        let Target { kind, name, namespace } = Target::find(session, &self.object, &given)?;
+        if namespace.namespace != given.namespace {
+            self.namespace = Some(namespace.namespace);
+        }
         let filter = self.filter(kind)?;
         self.query.check(kind, name.as_deref())?;
         session.warn(&ignored_options(kind, &filter))?;
@@ -159,9 +176,24 @@ impl GetArgs {
         if self.namespace.is_some() && !has_namespace(kind) && kind != Kind::Source {
             session.warn(&[format!("--namespace does not filter {}", kind.plural())])?;
         }
+        let is_for_scripts = matches!(self.output, GetFormat::Name | GetFormat::JsonPath(_));
         match kind {
-            _ if self.output == GetFormat::Manifest && (self.state.is_some() || self.search.is_some()) => {
-                Err(Failure::usage("-o manifest takes neither --state nor --search"))
+            _ if is_for_scripts && (self.watch || kind == Kind::Change || self.query.shapes_output()) => {
+                Err(Failure::usage(
+                    "-o name and -o jsonpath are not for changes, --watch, --columns or --count-by",
+                )
+                .next("use -o json"))
+            }
+            Kind::App | Kind::Replica
+                if self.selector.is_some() && (self.limit.is_some() || self.query.shapes_output()) =>
+            {
+                Err(Failure::usage("--selector does not combine with --limit, --columns or --count-by")
+                    .next("select with --where"))
+            }
+            _ if self.output == GetFormat::Manifest
+                && (self.state.is_some() || self.search.is_some() || self.selector.is_some()) =>
+            {
+                Err(Failure::usage("-o manifest takes neither --state, --search nor --selector"))
             }
             _ if self.output == GetFormat::Manifest && !self.query.question().is_empty() => {
                 Err(Failure::usage("-o manifest takes no expressions"))
@@ -258,7 +290,7 @@ impl GetArgs {
         name: Option<&str>,
         filter: Filter,
     ) -> Result<(), Failure> {
-        let (None, GetFormat::Common(output)) = (name, self.output) else {
+        let (None, &GetFormat::Common(output)) = (name, &self.output) else {
             return Err(
                 Failure::usage("changes have no names").next("select them with --app, --cluster or --node")
             );
@@ -289,7 +321,7 @@ impl GetArgs {
                 names.join(" and ")
             )))
         };
-        only_for(self.selector.is_some(), "selector", &[Kind::Node])?;
+        only_for(self.selector.is_some(), "selector", &[Kind::App, Kind::Replica, Kind::Node])?;
         only_for(self.replica.is_some(), "replica", &[Kind::Decision])?;
         only_for(self.by.is_some(), "by", &[Kind::Usage])?;
         only_for(self.worst, "worst", &[Kind::Actor])?;
@@ -308,7 +340,8 @@ impl GetArgs {
             node: self.node.as_deref().map(parse_arg).transpose()?,
             limit: self.limit,
             continue_from: None,
-            selector: selector.map(|selector| selector.to_string()),
+            // Members filter only nodes by labels.
+            selector: selector.filter(|_| kind == Kind::Node).map(|selector| selector.to_string()),
             replica: self.replica.clone(),
             source: None,
             state: self.state.clone(),
@@ -342,8 +375,11 @@ impl GetArgs {
         {
             return self.watch::<R>(session, &client, name, filter, output);
         }
-        let list = self.narrowed(self.fetch::<R>(&client, filter)?, name);
+        let mut list = self.narrowed(self.fetch::<R>(&client, filter)?, name);
         session.warn(&list.warnings)?;
+        if let Some(path) = &self.sort_by {
+            get_output::sort_by(path, kind, &mut list.items)?;
+        }
         let is_empty = list.items.is_empty() && list.query.as_ref().is_none_or(|query| query.matched == 0);
         if let Some(source) = filter.source.as_deref().filter(|_| is_empty) {
             let class = source.split_once('/').map_or(source, |(class, _)| class);
@@ -360,21 +396,32 @@ impl GetArgs {
         {
             ensure_app_exists(&client, filter)?;
         }
-        if let GetFormat::Common(output) = self.output
-            && let Some(as_yaml) = output.yaml()
-        {
-            // A single object that was requested by name is printed without the list around it.
-            return match (name, list.items.as_slice()) {
-                (Some(_), [only])
-                    if !matches!(kind, Kind::Run | Kind::Scaler | Kind::Usage | Kind::Source) =>
-                {
-                    session.write_value(only, as_yaml)
-                }
-                _ => session.write_value(&list, as_yaml),
-            };
+        // A single object that was requested by name is printed without the list around it.
+        let is_single = name.is_some()
+            && list.items.len() == 1
+            && !matches!(kind, Kind::Run | Kind::Scaler | Kind::Usage | Kind::Source);
+        match &self.output {
+            GetFormat::Name => {
+                return Ok(session.stdout.write_all(get_output::names(kind, &list.items)?.as_bytes())?);
+            }
+            GetFormat::JsonPath(template) => {
+                let text = get_output::jsonpath(template, kind, &list.items, is_single)?;
+                return Ok(session.stdout.write_all(text.as_bytes())?);
+            }
+            GetFormat::Common(output @ (Output::Json | Output::Yaml)) => {
+                let as_yaml = *output == Output::Yaml;
+                return if is_single {
+                    session.write_value(&list.items[0], as_yaml)
+                } else {
+                    session.write_value(&list, as_yaml)
+                };
+            }
+            GetFormat::Common(_) | GetFormat::Manifest => {}
         }
-        let table = render::table(&list.items, now()).render(self.table_options(session));
-        session.stdout.write_all(table.as_bytes())?;
+        let lines = render::table(&list.items, now()).lines(self.table_options(session));
+        for line in lines.iter().skip(usize::from(self.no_headers)) {
+            writeln!(session.stdout, "{line}")?;
+        }
         if let Some(query) = &list.query {
             return print_result(session, &list, query);
         }
@@ -391,11 +438,20 @@ impl GetArgs {
 
     fn fetch<R: Row>(&self, client: &Client, filter: &Filter) -> Result<List<R>, Failure> {
         let question = self.query.question();
-        if question.is_empty() && R::PATH != SourceView::PATH {
-            client.list_in_pages(R::PATH, filter)
+        let mut list: List<R> = if question.is_empty() && R::PATH != SourceView::PATH {
+            client.list_in_pages(R::PATH, filter)?
         } else {
-            client.select(R::PATH, filter, &question)
+            client.select(R::PATH, filter, &question)?
+        };
+        if let Some(selector) = self.selector.as_deref().filter(|_| R::PATH != NodeView::PATH) {
+            let selected = selected_names(client, filter, &parse_arg(selector)?)?;
+            list.items.retain(|row| row.workload().is_some_and(|key| selected.contains(&key)));
         }
+        // The rows of a query belong to the items at their positions.
+        if !self.query.shapes_output() {
+            R::sort(&mut list.items);
+        }
+        Ok(list)
     }
 
     fn hides_events<R: Row>(&self) -> bool {
@@ -461,6 +517,26 @@ impl GetArgs {
             std::thread::sleep(WATCH_PAUSE);
         }
     }
+}
+
+/// Returns the services whose pod labels, together with those of their application, match `selector`, and the
+/// applications that have such a service.
+fn selected_names(
+    client: &Client,
+    filter: &Filter,
+    selector: &Selector,
+) -> Result<BTreeSet<Workload>, Failure> {
+    let scope = Filter { namespace: filter.namespace.clone(), app: filter.app.clone(), ..Filter::default() };
+    let mut selected = BTreeSet::new();
+    for app in client.list_in_pages::<AppView>(AppView::PATH, &scope)?.items {
+        for service in &app.services {
+            if selector.matches(|key| service.labels.get(key).or(app.labels.get(key)).map(String::as_str)) {
+                selected.insert((app.namespace.clone(), app.name.clone(), Some(service.name.clone())));
+                selected.insert((app.namespace.clone(), app.name.clone(), None));
+            }
+        }
+    }
+    Ok(selected)
 }
 
 /// Returns `true` if `-n` selects among the objects of this kind.

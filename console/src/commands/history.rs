@@ -131,7 +131,7 @@ pub(crate) struct RollbackArgs {
     app: AppArg,
     /// Generation to roll back to, as listed by `codeco history` [default: the last one that differs in more
     /// than its replicas, min or max, and was not rolled back automatically].
-    #[arg(long, value_name = "GENERATION")]
+    #[arg(long, visible_alias = "to-revision", value_name = "GENERATION")]
     to: Option<u64>,
     #[command(flatten)]
     wait: WaitArgs,

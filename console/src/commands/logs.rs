@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use clap::Args;
 use codeco_api::LogTail;
 use codeco_hub::fleet::{Filter, ReplicaName};
-use codeco_protocol::api::{LogSelection, ReplicaView};
+use codeco_protocol::api::{LogSelection, ReplicaView, codes};
 use codeco_protocol::ids::ServiceName;
 
 use super::replica::ReplicaArg;
@@ -71,11 +71,15 @@ impl LogsArgs {
         }
         let wish = self.wish();
         if !self.all {
-            let log = Log::new(self.replica.find(&client)?, wish);
-            return if self.follow {
-                follow::one(&client, log, session)
-            } else {
-                log.print(&client, session)
+            let replica = self.replica.find(&client)?;
+            if self.follow {
+                return follow::one(&client, Log::new(replica, wish), session);
+            }
+            return match Log::new(replica.clone(), wish.clone()).print(&client, session) {
+                Err(failure) if failure.body.code == codes::REPLICA_NOT_FOUND.as_str() && !self.previous => {
+                    print_last_run(&client, replica, wish, session).map_err(|_| failure)
+                }
+                printed => printed,
             };
         }
         let (filter, service) = self.replica.find_all(&client)?;
@@ -84,6 +88,12 @@ impl LogsArgs {
             return follow::all(&client, &replicas, &wish, session);
         }
         let listed = replicas.list(&client, session)?;
+        if listed.is_empty() {
+            writeln!(
+                session.stderr,
+                "No replica is running. Without --all, the log of the last run is shown."
+            )?;
+        }
         let mut failures: Vec<Failure> = Vec::new();
         for replica in &listed {
             match Log::prefixed(replica.clone(), wish.clone()).print(&client, session) {
@@ -118,6 +128,19 @@ impl LogsArgs {
         let tail = if self.whole { LogTail::Bytes(u32::MAX) } else { tail };
         Wish { selection, tail: (!needs_pages).then_some(tail), follows: self.follow }
     }
+}
+
+/// Prints the log that a node has kept of a replica that no longer runs, as after scaling to zero.
+fn print_last_run(
+    client: &Client,
+    replica: ReplicaName,
+    mut wish: Wish,
+    session: &mut Session<'_>,
+) -> Result<(), Failure> {
+    wish.selection.previous = true;
+    wish.tail = None;
+    Log::new(replica, wish).print(client, session)?;
+    Ok(writeln!(session.stderr, "note: the replica is not running; this is the log of its last run")?)
 }
 
 /// The replicas of an application, or of one of its services.

@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
+use clap::Args;
 use codeco_protocol::api::{
     API_VERSION, CodecoApp, Documents, FILE_BYTES_MAX, FILE_DOCUMENTS_MAX, KIND, ManifestError, Submission,
     codes, has_no_document, load_objects,
 };
+use codeco_protocol::ids::Namespace;
 use codeco_protocol::objects::{GivenObject, PARCELS_LEN_MAX, PinError};
 use codeco_protocol::text;
 use serde::Serialize;
@@ -31,9 +34,28 @@ pub(super) enum Input {
     Plain(Vec<Value>),
 }
 
-pub(super) fn read_input(paths: &[PathBuf], session: &mut Session<'_>) -> Result<Input, Failure> {
-    let files = read_files(paths, session)?;
-    let refusal = match submission_in(&files) {
+/// The options that name the manifests of a command.
+#[derive(Debug, Args)]
+pub(super) struct FileArgs {
+    /// Manifest file, directory of .yaml, .yml and .json files, or - for standard input. Can be repeated.
+    #[arg(short, long = "filename", value_name = "FILE|-|DIR", group = "manifests")]
+    files: Vec<PathBuf>,
+    /// Also read the subdirectories of a directory.
+    #[arg(short = 'R', long, requires = "files")]
+    recursive: bool,
+    /// Build this kustomization directory with `kustomize` or `kubectl`, and use the result.
+    #[arg(short, long, value_name = "DIR", group = "manifests")]
+    kustomize: Option<PathBuf>,
+}
+
+/// Reads the manifests. Documents of CODECO that name no namespace get `namespace`.
+pub(super) fn read_input(
+    source: &FileArgs,
+    namespace: Option<&Namespace>,
+    session: &mut Session<'_>,
+) -> Result<Input, Failure> {
+    let files = read_files(source, session)?;
+    let refusal = match submission_in(&files, namespace) {
         Ok(submission) => return Ok(Input::Native(submission)),
         Err(refusal) => refusal,
     };
@@ -47,10 +69,14 @@ pub(super) fn read_input(paths: &[PathBuf], session: &mut Session<'_>) -> Result
 }
 
 /// Returns the path and the text of every file.
-fn read_files(paths: &[PathBuf], session: &mut Session<'_>) -> Result<Vec<(PathBuf, String)>, Failure> {
+fn read_files(source: &FileArgs, session: &mut Session<'_>) -> Result<Vec<(PathBuf, String)>, Failure> {
+    if let Some(folder) = &source.kustomize {
+        return Ok(vec![(folder.clone(), kustomize(folder)?)]);
+    }
     let mut files = Vec::new();
     let mut bytes = 0;
-    for file in paths.iter().map(|path| files_of(path)).collect::<Result<Vec<_>, _>>()?.concat() {
+    for file in source.files.iter().map(|path| source.files_of(path)).collect::<Result<Vec<_>, _>>()?.concat()
+    {
         let text = read_text(&file, session)?;
         bytes += text.len();
         if bytes > INPUT_BYTES_MAX {
@@ -62,8 +88,30 @@ fn read_files(paths: &[PathBuf], session: &mut Session<'_>) -> Result<Vec<(PathB
     Ok(files)
 }
 
+/// Returns the manifests that a kustomization directory builds.
+fn kustomize(folder: &Path) -> Result<String, Failure> {
+    let name = folder.display().to_string();
+    // A relative path must not be taken for an option or a repository.
+    let folder = Path::new(".").join(folder);
+    for (program, verb) in [("kustomize", "build"), ("kubectl", "kustomize")] {
+        let output = match Command::new(program).arg(verb).arg(&folder).stdin(Stdio::null()).output() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            output => output.map_err(|error| unreadable(&name, &error))?,
+        };
+        if output.status.success() {
+            return text::read(&mut output.stdout.as_slice(), FILE_BYTES_MAX)
+                .map_err(|error| unreadable(&name, &error));
+        }
+        let message =
+            format!("`{program} {verb} {name}` failed: {}", String::from_utf8_lossy(&output.stderr).trim());
+        return Err(Failure::new(ExitClass::InvalidManifest, codes::INVALID_MANIFEST, message));
+    }
+    Err(Failure::usage("-k needs `kustomize` or `kubectl` on the PATH")
+        .next("install one of them, or build the manifests elsewhere and use `codeco apply -f FILE`"))
+}
+
 /// Validates every file. An application may use the objects of any of them.
-fn submission_in(files: &[(PathBuf, String)]) -> Result<Submission, Failure> {
+fn submission_in(files: &[(PathBuf, String)], namespace: Option<&Namespace>) -> Result<Submission, Failure> {
     let mut all = Documents::default();
     let mut errors = Vec::new();
     let mut empty_files = Vec::new();
@@ -80,7 +128,7 @@ fn submission_in(files: &[(PathBuf, String)]) -> Result<Submission, Failure> {
             empty_files.push(format!("{name} holds no document"));
             continue;
         }
-        let loaded = Documents::load(&name, text);
+        let loaded = Documents::load_in(namespace.map(Namespace::as_str), &name, text);
         // Collect the errors of an invalid file and continue, so that all errors are reported at once.
         let mut documents = loaded.map_err(|file_errors| errors.extend(file_errors)).unwrap_or_default();
         all.take_objects_of(&mut documents);
@@ -110,8 +158,8 @@ fn submission_in(files: &[(PathBuf, String)]) -> Result<Submission, Failure> {
 }
 
 /// Reads the objects of Kubernetes in every file, whatever their kind.
-pub(super) fn read_objects(paths: &[PathBuf], session: &mut Session<'_>) -> Result<Vec<Value>, Failure> {
-    objects_in(&read_files(paths, session)?)
+pub(super) fn read_objects(source: &FileArgs, session: &mut Session<'_>) -> Result<Vec<Value>, Failure> {
+    objects_in(&read_files(source, session)?)
 }
 
 fn objects_in(files: &[(PathBuf, String)]) -> Result<Vec<Value>, Failure> {
@@ -185,30 +233,44 @@ fn duplicate_error(file: &str, name: &str, kind: &str, first: &Path) -> Manifest
     }
 }
 
-/// Returns the file itself or, for a directory, its manifest files sorted by name.
-fn files_of(path: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let name = path.display().to_string();
-    if !path.is_dir() {
-        return Ok(vec![path.to_owned()]);
+impl FileArgs {
+    /// Returns the file itself or, for a directory, its manifest files sorted by name.
+    fn files_of(&self, path: &Path) -> Result<Vec<PathBuf>, Failure> {
+        let name = path.display().to_string();
+        if !path.is_dir() {
+            return Ok(vec![path.to_owned()]);
+        }
+        let is_manifest = |path: &PathBuf| {
+            let extension = path.extension().and_then(|end| end.to_str()).map(str::to_ascii_lowercase);
+            // macOS writes a `._NAME` file beside each file on non-Apple file systems.
+            let is_resource_fork =
+                path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"._"));
+            path.is_file()
+                && !is_resource_fork
+                && matches!(extension.as_deref(), Some("yaml" | "yml" | "json"))
+        };
+        let mut files = Vec::new();
+        let mut folders = vec![path.to_owned()];
+        while let Some(folder) = folders.pop() {
+            let unreadable = |error| unreadable(&folder.display().to_string(), &error);
+            for entry in std::fs::read_dir(&folder).map_err(unreadable)? {
+                let entry = entry.map_err(unreadable)?;
+                // Links are not followed, so there is no cycle. Hidden directories such as `.git` hold no manifests.
+                let is_folder = entry.file_type().map_err(unreadable)?.is_dir();
+                if is_folder && self.recursive && !entry.file_name().as_encoded_bytes().starts_with(b".") {
+                    folders.push(entry.path());
+                } else if is_manifest(&entry.path()) {
+                    files.push(entry.path());
+                }
+            }
+        }
+        files.sort();
+        if files.is_empty() {
+            let message = format!("{name} holds no .yaml, .yml or .json file");
+            return Err(Failure::new(ExitClass::NotFound, codes::NOT_FOUND, message).about(name));
+        }
+        Ok(files)
     }
-    let is_manifest = |path: &PathBuf| {
-        let extension = path.extension().and_then(|end| end.to_str()).map(str::to_ascii_lowercase);
-        // macOS writes a `._NAME` file beside each file on non-Apple file systems.
-        let is_resource_fork =
-            path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"._"));
-        path.is_file() && !is_resource_fork && matches!(extension.as_deref(), Some("yaml" | "yml" | "json"))
-    };
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(path).map_err(|e| unreadable(&name, &e))? {
-        files.push(entry.map_err(|e| unreadable(&name, &e))?.path());
-    }
-    files.retain(is_manifest);
-    files.sort();
-    if files.is_empty() {
-        let message = format!("{name} holds no .yaml, .yml or .json file");
-        return Err(Failure::new(ExitClass::NotFound, codes::NOT_FOUND, message).about(name));
-    }
-    Ok(files)
 }
 
 fn unreadable(name: &str, error: &io::Error) -> Failure {

@@ -15,6 +15,7 @@ mod delete;
 mod describe;
 mod doctor;
 pub(crate) mod drain;
+mod edit;
 mod electorate;
 mod exec;
 mod explain;
@@ -23,6 +24,7 @@ pub(crate) mod fates;
 mod fault;
 mod forbidden;
 mod get;
+mod get_output;
 pub(crate) mod graph;
 pub(crate) mod history;
 mod login;
@@ -35,6 +37,7 @@ mod plain;
 mod plan;
 mod port_forward;
 mod privacy;
+mod problems;
 mod queries;
 mod rebalance;
 mod receivers;
@@ -54,8 +57,10 @@ mod site;
 mod status;
 mod succession;
 mod take_over;
+mod target;
 mod token;
 mod version;
+mod wait;
 mod waiting;
 mod watch;
 
@@ -80,14 +85,24 @@ use crate::session::Session;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Create or update applications from CodecoApp or plain Kubernetes manifests.
+    #[command(
+        after_help = "Examples:\n  codeco apply -f shop.yaml --wait\n  codeco apply -R -f manifests/ -n shop"
+    )]
     Apply(apply::ApplyArgs),
     /// Preview the changes that `apply` would make, and where each replica would be placed.
     Plan(plan::PlanArgs),
-    /// Turn Deployments, StatefulSets, DaemonSets, Jobs and CronJobs, with their Services and ConfigMaps, into an application.
+    /// Show the fields that `apply` would change. Exits with code 1 if there are any, and above 1 on errors.
+    Diff(plan::DiffArgs),
+    /// Edit the manifest of an application in $EDITOR, and apply it.
+    Edit(edit::EditArgs),
+    /// Wait until an application or a replica is ready, has completed or is deleted.
+    #[command(after_help = "Examples:\n  codeco wait --for=condition=Ready app/shop --timeout 5m")]
+    Wait(wait::WaitForArgs),
+    /// Convert plain Kubernetes manifests into an application.
     ///
-    /// It needs no fleet. The result goes to standard output, and all that could not be carried over to standard error.
+    /// It takes Deployments, StatefulSets, DaemonSets, Jobs and CronJobs, with their Services and ConfigMaps, and needs no fleet. The result goes to standard output, and all that could not be carried over to standard error.
     Convert(convert::ConvertArgs),
-    /// Change the number of replicas of a service, or the limits between which it follows its load.
+    /// Change the number of replicas of a service, or its autoscaling limits.
     Scale(scale::ScaleArgs),
     /// Restart the replicas of an application one at a time, or an actor of a member. A job stops its run, and begins anew.
     Restart(restart::RestartArgs),
@@ -99,12 +114,13 @@ pub(crate) enum Command {
     Rollback(history::RollbackArgs),
     /// Pin the images of an application to the digests that their tags have now. Only services with a moved tag are replaced.
     Repin(repin::RepinArgs),
-    /// Follow a change that goes in waves, or plan an upgrade of the agents.
+    /// Follow, undo or restart a rollout, or plan an upgrade of the agents.
     #[command(subcommand)]
     Rollout(rollout::RolloutCommand),
     /// Run a command in a replica. With -it, it gets your input and a terminal.
+    #[command(after_help = "Examples:\n  codeco exec -it shop/web-0 -- sh")]
     Exec(exec::ExecArgs),
-    /// Open local ports that lead to the ports of a replica, until Ctrl-C.
+    /// Forward local ports to a replica.
     PortForward(port_forward::PortForwardArgs),
     /// Mark a node as unschedulable.
     Cordon(drain::CordonArgs),
@@ -119,17 +135,24 @@ pub(crate) enum Command {
     /// Running replicas are not affected. If the former home is only disconnected, both homes make decisions
     /// and replicas can run twice.
     TakeOver(take_over::TakeOverArgs),
-    /// Show the fleet at a glance: its counts, what needs attention with the next step, and the last changes.
+    /// Show the health of the fleet, and what needs attention.
     Status(status::StatusArgs),
-    /// List apps, replicas, usage, runs, scalers, nodes, clusters, changes, events, decisions, actors, links, channels, certs or models.
+    /// List apps, replicas (pods), nodes, clusters, events or other objects.
+    #[command(
+        after_help = "Examples:\n  codeco get apps -A --state degraded\n  codeco get pods -l tier=web -o name"
+    )]
     Get(get::GetArgs),
     /// Show the details of an app, replica, node or cluster.
+    #[command(after_help = "Examples:\n  codeco describe app/shop\n  codeco describe edge-1/node-2")]
     Describe(describe::DescribeArgs),
     /// Show the state of each replica of an application and the reasons for its placement.
+    #[command(
+        after_help = "Examples:\n  codeco explain app/shop\n  codeco explain shop/web-0 --why-not node/edge-1/node-2"
+    )]
     Explain(explain::ExplainArgs),
-    /// Show how sources, services, channels and nodes are joined, also for Graphviz.
+    /// Show how sources, services, channels and nodes are connected, as text or for Graphviz.
     Graph(graph::GraphArgs),
-    /// Recommend requests for services, from a week of their measured use.
+    /// Recommend requests for services, from a week of their measured usage.
     Recommend(recommend::RecommendArgs),
     /// Show, promote, roll back and export the versions of the load model.
     #[command(subcommand)]
@@ -142,13 +165,14 @@ pub(crate) enum Command {
     /// Measure the round trip and the bandwidth between two nodes, without filling their link.
     Measure(measure::MeasureArgs),
     /// Print the log of a replica, or the logs of all.
+    #[command(after_help = "Examples:\n  codeco logs shop/web-0 --lines 20\n  codeco logs app/shop --all -f")]
     Logs(logs::LogsArgs),
     /// Manage join tokens for nodes and hubs, and API tokens for users and programs.
     #[command(subcommand)]
     Token(token::TokenCommand),
     /// Sign in at the fleet's identity provider.
     Login(login::LoginArgs),
-    /// Show or set who may run what where.
+    /// Show or set the fleet's rules: who may run what, and where.
     #[command(subcommand)]
     Rules(rules::RulesCommand),
     /// Show which clusters are private, and all that does and does not leave them.
@@ -158,7 +182,7 @@ pub(crate) enum Command {
     /// Shut a stolen site out of the fleet.
     #[command(subcommand)]
     Site(site::SiteCommand),
-    /// Replace the voters of a cluster that has permanently lost its majority.
+    /// Replace the voters of a cluster that has permanently lost its quorum.
     #[command(subcommand)]
     Electorate(electorate::ElectorateCommand),
     /// List certificates with their subject, expiry, issuer and status.
@@ -177,7 +201,7 @@ pub(crate) enum Command {
     /// Declare a cluster lost, or remove it.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Release a brake by confirming that missing nodes or clusters are gone.
+    /// Release the failover circuit breaker by confirming that missing nodes or clusters are gone.
     #[command(subcommand)]
     Brake(brake::BrakeCommand),
     /// Find a better overall placement for the replicas in each cluster, and optionally move them.
@@ -216,6 +240,9 @@ impl Command {
         match self {
             Self::Apply(args) => args.run(session),
             Self::Plan(args) => args.run(session),
+            Self::Diff(args) => args.run(session),
+            Self::Edit(args) => args.run(session),
+            Self::Wait(args) => args.run(session),
             Self::Convert(args) => args.run(session),
             Self::Scale(args) => args.run(session),
             Self::Restart(args) => args.run(session),
@@ -283,7 +310,7 @@ impl NamespaceArg {
 /// Arguments that name one application.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct AppArg {
-    /// Application: app/NAME or app NAME.
+    /// Application: NAME, app/NAME or deployment/NAME.
     #[arg(num_args = 1..=2, required = true, value_name = "app/NAME")]
     object: Vec<String>,
     #[command(flatten)]
@@ -292,7 +319,13 @@ pub(crate) struct AppArg {
 
 impl AppArg {
     fn names(&self) -> Result<(Namespace, AppName), Failure> {
-        Ok((parse_arg(&self.namespace.namespace)?, parse_arg(&name_of(&self.object, Kind::App)?)?))
+        let name = match &self.object[..] {
+            [bare] if Kind::parse(bare.split('/').next().unwrap_or_default()).is_err() => bare.clone(),
+            words => name_of(words, Kind::App)?,
+        };
+        // Messages print `NAMESPACE/NAME` outside the default namespace.
+        let (namespace, name) = name.split_once('/').unwrap_or((&self.namespace.namespace, &name));
+        Ok((parse_arg(namespace)?, parse_arg(name)?))
     }
 }
 

@@ -1,14 +1,12 @@
 //! The options and checks that `apply`, `plan`, `delete` and `convert` share for plain Kubernetes manifests.
 
-use std::path::PathBuf;
-
 use clap::Args;
 use codeco_protocol::api::{CodecoApp, NAMESPACE_DEFAULT, Submission, codes, load_manifests};
 use codeco_protocol::demands::CLUSTER_LABEL;
 use codeco_protocol::ids::{AppName, ClusterName, Namespace};
 use serde_json::Value;
 
-use super::manifests::{Input, read_input};
+use super::manifests::{FileArgs, Input, read_input};
 use super::replacing;
 use crate::convert::{Loss, Losses, Names, convert, is_workload};
 use crate::failure::{ExitClass, Failure};
@@ -20,7 +18,7 @@ pub(super) struct ConversionArgs {
     /// Name of the application made from plain manifests. The default is that of the first workload.
     #[arg(long)]
     name: Option<AppName>,
-    /// Namespace of the plain manifests that name none. The default is `default`.
+    /// Namespace of the manifests that name none. The default is `default`.
     #[arg(short = 'n', long)]
     namespace: Option<Namespace>,
     /// Run the plain manifests, or one of their workloads, in this cluster. Can be repeated.
@@ -131,10 +129,8 @@ impl ConversionArgs {
     }
 
     /// Refuses a workload outside of `--namespace`, as kubectl does.
-    fn check_namespace(&self, documents: &[Value]) -> Result<(), Failure> {
+    fn check_namespace<'a>(&self, mut named: impl Iterator<Item = &'a str>) -> Result<(), Failure> {
         let Some(wanted) = &self.namespace else { return Ok(()) };
-        let workloads = documents.iter().filter(|document| is_workload(document));
-        let mut named = workloads.filter_map(|document| document["metadata"]["namespace"].as_str());
         match named.find(|name| !name.is_empty() && *name != wanted.as_str()) {
             Some(other) => {
                 Err(Failure::usage(format!("the manifests name the namespace {other:.63}, not {wanted}"))
@@ -149,10 +145,10 @@ impl ConversionArgs {
 
 /// The input of `apply` and `plan`.
 #[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("manifests").required(true))]
 pub(super) struct InputArgs {
-    /// Manifest file, directory of .yaml, .yml and .json files, or - for standard input. Can be repeated.
-    #[arg(short, long = "filename", required = true, value_name = "FILE|-|DIR")]
-    files: Vec<PathBuf>,
+    #[command(flatten)]
+    files: FileArgs,
     #[command(flatten)]
     conversion: ConversionArgs,
     /// Let plain manifests remove the workloads, objects and settings that only the running application has.
@@ -163,18 +159,24 @@ pub(super) struct InputArgs {
 impl InputArgs {
     /// Returns the applications, and the reason why they must not be applied, if there is one.
     pub(super) fn read(&self, session: &mut Session<'_>) -> Result<(Submission, Option<Failure>), Failure> {
-        let documents = match read_input(&self.files, session)? {
+        let namespace = self.conversion.namespace.as_ref();
+        let only_namespace = ConversionArgs { namespace: namespace.cloned(), ..ConversionArgs::default() };
+        let documents = match read_input(&self.files, namespace, session)? {
             Input::Plain(documents) => documents,
-            Input::Native(submission) if self.conversion == ConversionArgs::default() => {
+            Input::Native(submission) if self.conversion == only_namespace => {
+                self.conversion
+                    .check_namespace(submission.apps.iter().map(|app| app.metadata.namespace.as_str()))?;
                 return Ok((submission, None));
             }
             Input::Native(_) => {
-                let options = "--name, --namespace, --cluster, --cluster-selector and --accept-loss";
+                let options = "--name, --cluster, --cluster-selector and --accept-loss";
                 return Err(Failure::usage(format!("{options} are only for plain Kubernetes manifests"))
                     .next("set metadata and spec.placement in the CodecoApp"));
             }
         };
-        self.conversion.check_namespace(&documents)?;
+        let workloads = documents.iter().filter(|document| is_workload(document));
+        self.conversion
+            .check_namespace(workloads.filter_map(|document| document["metadata"]["namespace"].as_str()))?;
         let mut losses = Losses::default();
         let submission = self.conversion.convert(&documents, &mut losses)?;
         let refusal = self.conversion.report(&losses, session)?;

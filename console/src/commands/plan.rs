@@ -26,8 +26,56 @@ pub(crate) struct PlanArgs {
     detailed_exitcode: bool,
 }
 
-impl PlanArgs {
+/// Arguments of `diff`.
+#[derive(Debug, Args)]
+pub(crate) struct DiffArgs {
+    #[command(flatten)]
+    input: InputArgs,
+}
+
+impl DiffArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
+        let plan = PlanArgs { detailed_exitcode: true, ..PlanArgs::of(self.input) };
+        plan.run_with(session, print_differences).map_err(|failure| {
+            // kubectl's exit codes: 1 means differences, so no error may have it.
+            let class = match failure.class {
+                ExitClass::Changes => ExitClass::Status(1),
+                ExitClass::Error => ExitClass::Usage,
+                class => class,
+            };
+            Failure { class, ..failure }
+        })
+    }
+}
+
+fn print_differences(session: &mut Session<'_>, plan: &PlanView) -> Result<(), Failure> {
+    if plan.changes {
+        let effect = if plan.generation == 1 { "created" } else { "changed" };
+        write!(
+            session.stdout,
+            "app/{} would be {effect}\n{}",
+            plan.app,
+            differences::lines(&plan.differences)
+        )?;
+    }
+    Ok(())
+}
+
+impl PlanArgs {
+    pub(super) fn of(input: InputArgs) -> Self {
+        Self { input, output: Output::Table, detailed_exitcode: false }
+    }
+
+    pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
+        let is_wide = self.output == Output::Wide;
+        self.run_with(session, |session, plan| print(session, plan, is_wide))
+    }
+
+    fn run_with(
+        self,
+        session: &mut Session<'_>,
+        print: impl Fn(&mut Session<'_>, &PlanView) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
         let (Submission { apps, classes, objects, mut warnings }, refusal) = self.input.read(session)?;
         if let Some(Failure { body, .. }) = refusal {
             warnings.push(format!("apply would refuse: {}; {}", body.message, body.next.unwrap_or_default()));
@@ -67,7 +115,7 @@ impl PlanArgs {
             Some(as_yaml) => session.write_value(&plans, as_yaml)?,
             None => {
                 for plan in &plans {
-                    print(session, plan, self.output == Output::Wide)?;
+                    print(session, plan)?;
                 }
             }
         }

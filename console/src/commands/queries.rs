@@ -36,6 +36,11 @@ impl QueryArgs {
         }
     }
 
+    /// Returns `true` if the member computes the rows that are printed.
+    pub(super) fn shapes_output(&self) -> bool {
+        self.columns.is_some() || self.count_by.is_some()
+    }
+
     /// Refuses expressions for a list that does not take them.
     pub(super) fn check(&self, kind: Kind, name: Option<&str>) -> Result<(), Failure> {
         let options = "--where, --columns and --count-by";

@@ -28,20 +28,54 @@ impl ReplicaArg {
 
     /// Returns the application, and the word that names its replica.
     fn find_app(&self, client: &Client) -> Result<(AppView, Option<String>), Failure> {
-        let (name, replica) = parse_replica(&self.object)?;
-        let apps = client.list::<AppView>("apps", &self.namespace.filter(Some(&name))?)?.items;
-        let app = apps.into_iter().find(|app| app.name.as_str() == name);
-        let app = app.ok_or_else(|| {
-            Failure::not_found(format!("app/{name}"))
-                .next("`codeco get apps -A` lists all; -n selects another namespace")
-        })?;
-        Ok((app, replica))
+        let readings = readings_of(&self.object)?;
+        for Reading { namespace, app, replica } in &readings {
+            let namespace = namespace
+                .clone()
+                .map_or_else(|| self.namespace.clone(), |namespace| NamespaceArg { namespace });
+            let apps = client.list::<AppView>("apps", &namespace.filter(Some(app))?)?.items;
+            if let Some(found) = apps.into_iter().find(|found| found.name.as_str() == app) {
+                return Ok((found, replica.clone()));
+            }
+        }
+        let last = readings.last();
+        // A pod's name has no application before it, and neither has `web-0` in a message.
+        let short = last.filter(|reading| reading.replica.is_none()).map(|reading| reading.app.as_str());
+        if let Some(found) = short.map(|short| self.find_by_short_name(client, short)).transpose()?.flatten()
+        {
+            return Ok(found);
+        }
+        Err(Failure::not_found(format!("app/{}", last.map_or("", |reading| &reading.app)))
+            .next("`codeco get apps -A` lists all; -n selects another namespace"))
+    }
+
+    /// Finds the application that has the replica `SERVICE-INDEX`.
+    fn find_by_short_name(
+        &self,
+        client: &Client,
+        short: &str,
+    ) -> Result<Option<(AppView, Option<String>)>, Failure> {
+        let Some((service, _)) = short.rsplit_once('-').filter(|(_, index)| index.parse::<u32>().is_ok())
+        else {
+            return Ok(None);
+        };
+        let mut apps = client.list_in_pages::<AppView>("apps", &self.namespace.filter(None)?)?.items;
+        apps.retain(|app| app.services.iter().any(|it| it.name.as_str() == service));
+        if let [first, _, ..] = &apps[..] {
+            return Err(Failure::usage(format!("{} apps have a service {service}", apps.len()))
+                .next(format!("write APP/{short}, such as {}/{short}", first.name)));
+        }
+        Ok(apps.pop().map(|app| (app, Some(short.to_owned()))))
     }
 
     /// Returns the filter for the application's replicas, and the service if one is named.
     pub(super) fn find_all(&self, client: &Client) -> Result<(Filter, Option<ServiceName>), Failure> {
         let (app, word) = self.find_app(client)?;
-        let filter = self.namespace.filter(Some(app.name.as_str()))?;
+        let filter = Filter {
+            namespace: Some(app.namespace.clone()),
+            app: Some(app.name.clone()),
+            ..Filter::default()
+        };
         let Some(word) = word else { return Ok((filter, None)) };
         let names = || app.services.iter().map(|service| &service.name);
         let service = names().find(|name| name.as_str() == word).ok_or_else(|| {
@@ -75,36 +109,59 @@ impl ReplicaArg {
     }
 }
 
-/// Splits the arguments into application and `SERVICE-INDEX`. Accepts `web/edge-2`, `replica/web/edge-2`,
-/// `app/web edge-2` and `app web edge-2`.
-fn parse_replica(words: &[String]) -> Result<(String, Option<String>), Failure> {
-    // `path` is the whole name if it is one slash-separated word, alone or after the kind `replica`.
-    let path = match words {
-        [word] => Some(word.as_str()),
-        [kind, word] if Kind::parse(kind) == Ok(Kind::Replica) => Some(word.as_str()),
-        _ => None,
-    };
-    if let Some(word) = path {
-        let parts: Vec<&str> = word.split('/').collect();
-        return match parts.as_slice() {
-            [kind, app, replica] if Kind::parse(kind) == Ok(Kind::Replica) => {
-                Ok(((*app).into(), Some((*replica).into())))
-            }
-            [kind, app] if Kind::parse(kind) == Ok(Kind::App) => Ok(((*app).into(), None)),
-            [app] => Ok(((*app).into(), None)),
-            // An application may be named like a kind, and no other kind than these two makes sense here.
-            [app, replica] if Kind::parse(app) != Ok(Kind::Replica) => {
-                Ok(((*app).into(), Some((*replica).into())))
-            }
-            _ => Err(Failure::usage(format!("{word:?} is not a replica name"))
-                .next("write APP/SERVICE-INDEX, as `codeco get replicas` shows it")),
+/// One way to read the name of a replica.
+#[derive(Debug, PartialEq, Eq)]
+struct Reading {
+    namespace: Option<String>,
+    app: String,
+    /// `SERVICE-INDEX` or `SERVICE`.
+    replica: Option<String>,
+}
+
+impl Reading {
+    /// Reads `[[NAMESPACE/]APP/]REPLICA` or `APP`.
+    fn of(parts: &[&str]) -> Option<Self> {
+        let (namespace, app, replica) = match *parts {
+            [app] => (None, app, None),
+            [app, replica] => (None, app, Some(replica)),
+            [namespace, app, replica] => (Some(namespace), app, Some(replica)),
+            _ => return None,
         };
+        Some(Self {
+            namespace: namespace.map(str::to_owned),
+            app: app.to_owned(),
+            replica: replica.map(str::to_owned),
+        })
     }
-    // The remaining forms name the application first, and end with `SERVICE-INDEX`.
-    match words.split_last() {
-        Some((replica, app)) => Ok((name_of(app, Kind::App)?, Some(replica.clone()))),
-        None => Err(Failure::usage("no replica was named")),
+}
+
+/// Returns the ways to read the arguments, in the order in which they are tried. Accepts `web/edge-2`,
+/// `replica/web/edge-2`, `pod/edge-2`, `app/web edge-2` and `app web edge-2`.
+fn readings_of(words: &[String]) -> Result<Vec<Reading>, Failure> {
+    let path = match words {
+        [word] => word.clone(),
+        [kind, word] if Kind::parse(kind) == Ok(Kind::Replica) => format!("replica/{word}"),
+        // The remaining forms name the application first, and end with `SERVICE-INDEX`.
+        [app @ .., replica] => return Ok(Vec::from_iter(Reading::of(&[&name_of(app, Kind::App)?, replica]))),
+        [] => return Err(Failure::usage("no replica was named")),
+    };
+    let parts: Vec<&str> = path.split('/').collect();
+    let mut readings = Vec::new();
+    match (Kind::parse(parts[0]), &parts[1..]) {
+        (Ok(Kind::Replica), rest @ [_, ..]) | (Ok(Kind::App), rest @ [_]) => {
+            // An application may be named like a kind of Kubernetes, as in `job/run-0`.
+            if Kind::is_of_kubernetes(parts[0]) && rest.len() == 1 {
+                readings.extend(Reading::of(&parts));
+            }
+            readings.extend(Reading::of(rest));
+        }
+        _ => readings.extend(Reading::of(&parts)),
     }
+    if readings.is_empty() {
+        return Err(Failure::usage(format!("{path:?} is not a replica name"))
+            .next("write APP/SERVICE-INDEX, as `codeco get replicas` shows it"));
+    }
+    Ok(readings)
 }
 
 /// Resolves `edge-2` to the service of that name if it exists, and otherwise to replica 2 of `edge`.
@@ -122,27 +179,40 @@ fn resolve_service_index(word: &str, services: &[&ServiceName]) -> Option<(Servi
 mod tests {
     use super::*;
 
+    /// Returns the readings of a command line as `NAMESPACE:APP:REPLICA`.
+    fn read(text: &str) -> Result<String, Failure> {
+        let words: Vec<String> = text.split(' ').map(ToOwned::to_owned).collect();
+        let show = |it: Reading| {
+            format!("{}:{}:{}", it.namespace.unwrap_or_default(), it.app, it.replica.unwrap_or_default())
+        };
+        Ok(readings_of(&words)?.into_iter().map(show).collect::<Vec<_>>().join(" "))
+    }
+
     #[test]
     fn all_spellings_of_a_replica_are_parsed() {
-        for text in
-            ["web/edge-2", "replica/web/edge-2", "replica web/edge-2", "app/web edge-2", "app web edge-2"]
-        {
-            let words: Vec<String> = text.split(' ').map(ToOwned::to_owned).collect();
-            assert_eq!(
-                parse_replica(&words).unwrap(),
-                ("web".to_owned(), Some("edge-2".to_owned())),
-                "{text}"
-            );
+        for text in [
+            "web/edge-2",
+            "replica/web/edge-2",
+            "replica web/edge-2",
+            "pod web/edge-2",
+            "app/web edge-2",
+            "app web edge-2",
+        ] {
+            assert_eq!(read(text).unwrap(), ":web:edge-2", "{text}");
         }
-        let like_a_kind = parse_replica(&["ch/cli-0".to_owned()]).unwrap();
-        assert_eq!(like_a_kind, ("ch".to_owned(), Some("cli-0".to_owned())));
         for app_only in ["web", "app/web"] {
-            assert_eq!(parse_replica(&[app_only.to_owned()]).unwrap(), ("web".to_owned(), None));
+            assert_eq!(read(app_only).unwrap(), ":web:");
         }
-        for invalid in ["replica/web", "node/web edge-2", "a/b/c"] {
-            let words: Vec<String> = invalid.split(' ').map(ToOwned::to_owned).collect();
-            assert!(parse_replica(&words).is_err(), "{invalid}");
+        assert_eq!(read("shop/web/edge-2").unwrap(), "shop:web:edge-2");
+        for invalid in ["node/web edge-2", "a/b/c/d"] {
+            assert!(read(invalid).is_err(), "{invalid}");
         }
+    }
+
+    #[test]
+    fn application_that_is_named_like_a_kind_comes_first() {
+        assert_eq!(read("ch/cli-0").unwrap(), ":ch:cli-0");
+        assert_eq!(read("job/run-0").unwrap(), ":job:run-0 :run-0:");
     }
 
     #[test]

@@ -30,7 +30,12 @@ pub(crate) struct RestartArgs {
 
 impl RestartArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        if let (Kind::Actor, Some(actor)) = object::parse(&self.object)? {
+        let parsed = object::parse(&self.object);
+        if let Ok((Kind::Replica, Some(_))) = parsed {
+            return Err(Failure::usage("a single replica cannot be restarted")
+                .next("restart its service: `codeco restart app/NAME --service SERVICE`"));
+        }
+        if let Ok((Kind::Actor, Some(actor))) = parsed {
             if self.service.is_some() || self.wait.wait {
                 return Err(Failure::usage("--service and --wait are for applications, not for actors"));
             }

@@ -1,24 +1,42 @@
-//! `codeco rollout`: the waves of an application's change, and those of an upgrade of the agents.
+//! `codeco rollout`: the progress of an application's change, kubectl's names for other commands, and the waves of an
+//! upgrade of the agents.
 
 mod agents;
 
 use clap::{Args, Subcommand};
+use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
-    AppView, CodecoApp, List, Placement, RolledBack, Rollout, RolloutView, codes, rfc3339,
+    AppView, CodecoApp, List, Placement, Problem, RolledBack, Rollout, RolloutPhase, RolloutView,
+    StatusReason, codes, rfc3339,
 };
 use serde::Serialize;
 
+use super::history::{HistoryArgs, RollbackArgs};
+use super::problems::failure_of;
+use super::restart::RestartArgs;
+use super::waiting::Waiter;
 use super::{AppArg, now};
+use crate::client::Client;
 use crate::failure::{ExitClass, Failure};
 use crate::object::Kind;
+use crate::render::numbers::seconds;
 use crate::render::rollout::status;
 use crate::session::{Output, Session};
+
+/// Default time for which `rollout status` waits: the progress deadline of a Deployment.
+const WAIT_SECONDS_DEFAULT: u64 = 600;
 
 /// Subcommands of `rollout`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RolloutCommand {
-    /// Show the wave of each service, and the clusters that have failed, wait for a window or are off.
+    /// Show the progress of a rollout. Exits with code 1 if it has stopped or was rolled back automatically.
     Status(StatusArgs),
+    /// List the revisions of an application, like `codeco history`.
+    History(HistoryArgs),
+    /// Roll an application back, like `codeco rollback`.
+    Undo(RollbackArgs),
+    /// Restart the replicas of an application one at a time, like `codeco restart`.
+    Restart(RestartArgs),
     /// List the clusters whose agents are to be upgraded next. It upgrades nothing.
     Agents(agents::AgentsArgs),
 }
@@ -27,6 +45,9 @@ impl RolloutCommand {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         match self {
             Self::Status(args) => args.run(session),
+            Self::History(args) => args.run(session),
+            Self::Undo(args) => args.run(session),
+            Self::Restart(args) => args.run(session),
             Self::Agents(args) => args.run(session),
         }
     }
@@ -40,22 +61,62 @@ pub(crate) struct StatusArgs {
     /// Output format. wide, json and yaml list every cluster that is not up to date.
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
+    /// Wait until the rollout has completed or failed.
+    #[arg(short, long, visible_alias = "watch")]
+    wait: bool,
+    /// Maximum time to wait, such as 90s or 10m. It implies --wait [default: 10m].
+    #[arg(long, value_parser = seconds, value_name = "TIME")]
+    timeout: Option<u64>,
 }
 
 impl StatusArgs {
     fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let (_, name) = self.app.names()?;
-        let filter = self.app.namespace.filter(Some(name.as_str()))?;
-        let apps = session.client()?.list::<AppView>("apps", &filter)?;
-        session.warn(&apps.warnings)?;
-        let app = super::exactly_one(apps.items, Kind::App, name.as_str())?;
-        if let Some(home) = &app.home {
-            return Err(away_from_home(&app, home, &apps.warnings));
+        let (namespace, name) = self.app.names()?;
+        let client = session.client()?;
+        let filter = Filter { namespace: Some(namespace), app: Some(name.clone()), ..Filter::default() };
+        let fetch = |session: &mut Session<'_>| {
+            let apps = client.list::<AppView>("apps", &filter)?;
+            session.warn(&apps.warnings)?;
+            let app = super::exactly_one(apps.items, Kind::App, name.as_str())?;
+            match &app.home {
+                Some(home) => Err(away_from_home(&app, home, &apps.warnings)),
+                None => Ok(app),
+            }
+        };
+        let mut app = fetch(session)?;
+        if self.wait || self.timeout.is_some() {
+            let waiter = Waiter::for_seconds(&client, self.timeout.unwrap_or(WAIT_SECONDS_DEFAULT));
+            waiter.wait_for_rollout(session, &app)?;
+            app = fetch(session)?;
         }
-        if let Some(as_yaml) = self.output.yaml() {
-            return session.write_value(&Status::of(app), as_yaml);
+        let verdict = verdict(&client, &app);
+        let printed = match self.output.yaml() {
+            Some(as_yaml) => session.write_value(&Status::of(app), as_yaml),
+            None => {
+                write!(session.stdout, "{}", status(&app, self.output == Output::Wide)).map_err(Failure::from)
+            }
+        };
+        // A closed output must not hide the failure from a pipeline.
+        verdict.and(printed)
+    }
+}
+
+/// Fails if the application's last change has failed.
+fn verdict(client: &Client, app: &AppView) -> Result<(), Failure> {
+    let is_failure = |problem: &&Problem| {
+        matches!(problem.reason, StatusReason::RolloutStopped | StatusReason::RolledBack)
+    };
+    match app.problems.iter().find(is_failure) {
+        Some(problem) => Err(failure_of(client, app, problem)),
+        // A hub of 0.3.0 reports no problems.
+        None if app.rollouts.iter().any(|rollout| rollout.phase == RolloutPhase::Stopped) => {
+            Err(Failure::new(
+                ExitClass::Error,
+                codes::APP_NOT_READY,
+                format!("the rollout of app/{} has stopped", app.name),
+            ))
         }
-        Ok(write!(session.stdout, "{}", status(&app, self.output == Output::Wide))?)
+        None => Ok(()),
     }
 }
 
@@ -80,13 +141,16 @@ impl Status {
 fn away_from_home(app: &AppView, home: &str, gaps: &[String]) -> Failure {
     let namespace = &app.namespace;
     let name = &app.name;
-    let silence = if gaps.is_empty() { "" } else { ", which is not heard" };
     let message =
-        format!("app {namespace}/{name} has its home at {home}{silence}; only the home knows its rollout");
-    Failure::new(ExitClass::Error, codes::APP_ELSEWHERE, message).next(format!(
-        "ask that member, with a context that names it: `codeco context import`; if it will not return: \
-         `codeco take-over app {name} -n {namespace}`"
-    ))
+        format!("only the home of app {namespace}/{name}, {home}, knows the details of its rollout");
+    let next = match home.split_once('/') {
+        _ if !gaps.is_empty() => {
+            format!("that home is unreachable; `codeco get app/{name} -n {namespace}` shows what is known")
+        }
+        Some((cluster, _)) => format!("run the command again with `--agent {cluster}`"),
+        None => "run the command again with that hub's context, and without --agent".to_owned(),
+    };
+    Failure::new(ExitClass::Error, codes::APP_ELSEWHERE, message).next(next)
 }
 
 /// The `--emergency` option.
@@ -134,6 +198,6 @@ mod tests {
     fn silent_home_is_no_error_of_usage() {
         let failure = away_from_home(&fleet::app(), "hub", &["the home is unreachable".to_owned()]);
         assert_eq!(failure.class, ExitClass::Error);
-        assert!(failure.to_text().contains("at hub, which is not heard"), "{failure:?}");
+        assert!(failure.to_text().contains("that home is unreachable"), "{failure:?}");
     }
 }

@@ -7,13 +7,12 @@ use codeco_protocol::api::{
 };
 use codeco_protocol::ids::{AppName, Namespace};
 
-use super::NamespaceArg;
+use super::AppArg;
 use super::apply::apply_all;
 use super::bypass::BypassArg;
 use super::waiting::WaitArgs;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::object::{Kind, name_of, parse_arg};
 use crate::session::Session;
 
 /// Maximum number of times that the manifest is read again because another change has come between.
@@ -23,9 +22,8 @@ const RETRIES_MAX: u32 = 5;
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("count").required(true).multiple(true))]
 pub(crate) struct ScaleArgs {
-    /// Application to scale: app/NAME or app NAME.
-    #[arg(num_args = 1..=2, required = true, value_name = "app/NAME")]
-    object: Vec<String>,
+    #[command(flatten)]
+    app: AppArg,
     /// Desired number of replicas. Applying a manifest with a different number overrides it.
     #[arg(long, value_parser = up_to_most(0), group = "count", conflicts_with_all = ["min", "max"])]
     replicas: Option<u32>,
@@ -38,8 +36,6 @@ pub(crate) struct ScaleArgs {
     /// Service to scale. Required if the application has more than one.
     #[arg(long)]
     service: Option<String>,
-    #[command(flatten)]
-    namespace: NamespaceArg,
     #[command(flatten)]
     wait: WaitArgs,
     #[command(flatten)]
@@ -59,8 +55,7 @@ pub(crate) enum Count {
 
 impl ScaleArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let name = parse_arg(&name_of(&self.object, Kind::App)?)?;
-        let namespace = parse_arg(&self.namespace.namespace)?;
+        let (namespace, name) = self.app.names()?;
         let count = self.replicas.map_or(Count::Limits { min: self.min, max: self.max }, Count::Replicas);
         let mut retries = 0..RETRIES_MAX;
         loop {
@@ -77,7 +72,11 @@ impl ScaleArgs {
 
 /// Returns the manifest of an application and its generation. Only the home has the history, whereas the list of
 /// manifests may come from an outdated backup.
-fn stored(client: &Client, namespace: &Namespace, name: &AppName) -> Result<(Vec<CodecoApp>, u64), Failure> {
+pub(super) fn stored(
+    client: &Client,
+    namespace: &Namespace,
+    name: &AppName,
+) -> Result<(Vec<CodecoApp>, u64), Failure> {
     let object = format!("app/{name}");
     let present = match client.history(namespace, name) {
         Err(failure) if failure.body.code == codes::APP_NOT_FOUND.as_str() => None,

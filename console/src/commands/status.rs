@@ -71,7 +71,12 @@ impl StatusArgs {
         session.warn(&summary.warnings)?;
         match self.output.yaml() {
             Some(as_yaml) => session.write_value(&summary, as_yaml),
-            None => Ok(session.stdout.write_all(render::summary(&summary).as_bytes())?),
+            None => {
+                if self.at.is_none() {
+                    super::problems::add_log_lines(&client, &mut summary.attention);
+                }
+                Ok(session.stdout.write_all(render::summary(&summary).as_bytes())?)
+            }
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use codeco_hub::fleet::{Applied, Filter};
 use codeco_protocol::api::{
-    AppPhase, AppView, JobKind, Readiness, ReplicaView, RolledBack, ServiceView, codes,
+    AppPhase, AppView, JobKind, Readiness, ReplicaView, RolledBack, ServiceView, StatusReason, codes,
 };
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 
@@ -48,7 +48,25 @@ pub(super) enum State {
 
 impl<'a> Waiter<'a> {
     pub(super) fn new(client: &'a Client, args: &WaitArgs) -> Self {
-        Self { client, began: Instant::now(), timeout: Duration::from_secs(args.timeout) }
+        Self::for_seconds(client, args.timeout)
+    }
+
+    pub(super) fn for_seconds(client: &'a Client, timeout: u64) -> Self {
+        Self { client, began: Instant::now(), timeout: Duration::from_secs(timeout) }
+    }
+
+    /// Waits until the present change of `app` has completed, or has failed in a way that waiting cannot fix.
+    pub(super) fn wait_for_rollout(&self, session: &mut Session<'_>, app: &AppView) -> Result<(), Failure> {
+        self.poll_until(session, &app.namespace, &app.name, |present, replicas| match present {
+            None => State::Stuck("was deleted meanwhile".to_owned()),
+            // A slow copy may still become ready, and the rollout then goes on.
+            Some(present)
+                if present.stopped_rollout().is_some_and(|it| it.cause != Some(StatusReason::NotReady)) =>
+            {
+                State::Done
+            }
+            Some(present) => readiness(present, replicas, app.generation, &[]),
+        })
     }
 
     /// Waits until no application of this name is being deleted.
@@ -213,7 +231,12 @@ fn rollback_of<'a>(applied: &'a Applied, app: &'a AppView) -> Option<&'a RolledB
 }
 
 /// Puts the readiness of an application in `generation` into words.
-fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64, awaited: &[JobKind]) -> State {
+pub(super) fn readiness(
+    app: &AppView,
+    replicas: &[ReplicaView],
+    generation: u64,
+    awaited: &[JobKind],
+) -> State {
     match app.readiness(replicas, generation, awaited) {
         Readiness::Done => State::Done,
         Readiness::Changing(why) => {

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Child, ChildStdin, ExitStatus};
 use std::time::{Duration, Instant};
 
-use codeco_fabric::process::GIVEN_UP;
+use codeco_protocol::compat::sentences::GIVEN_UP;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::http::get;

@@ -1,10 +1,18 @@
 //! Table rows for applications. `--watch` ignores changes in a volatile column.
 
-use codeco_protocol::api::{AppPhase, AppView};
+use codeco_protocol::api::{AppHealth, AppPhase, AppView};
 use codeco_protocol::units::WallTime;
 
 use super::numbers::since;
-use super::{Cell, Column, Row, Tone};
+use super::{Cell, Column, Row, Tone, Workload};
+
+pub(crate) fn health_tone(app: &AppView) -> Tone {
+    match (app.health, app.phase) {
+        (Some(AppHealth::Well), _) | (None, AppPhase::Running) => Tone::Good,
+        (Some(AppHealth::Short | AppHealth::Failed), _) | (None, AppPhase::Degraded) => Tone::Bad,
+        _ => Tone::Busy,
+    }
+}
 
 impl Row for AppView {
     const PATH: &'static str = "apps";
@@ -22,16 +30,13 @@ impl Row for AppView {
         Column::wide("DURABLE-ON"),
         Column::wide("ENERGY").volatile(),
         Column::wide("UID"),
+        // The most serious problem. It comes last, so that the released columns keep their positions.
+        Column::new("REASON"),
     ];
 
     fn cells(&self, now: WallTime) -> Vec<Cell> {
         let clusters: Vec<&str> =
             self.clusters.iter().map(codeco_protocol::ids::ClusterName::as_str).collect();
-        let tone = match self.phase {
-            AppPhase::Running => Tone::Good,
-            AppPhase::Pending | AppPhase::Placing | AppPhase::Deleting => Tone::Busy,
-            AppPhase::Degraded => Tone::Bad,
-        };
         let generation = if self.generation == self.observed_generation {
             self.generation.to_string()
         } else {
@@ -41,7 +46,7 @@ impl Row for AppView {
         vec![
             Cell::new(&self.namespace),
             Cell::new(&self.name),
-            Cell::toned(self.status(), tone),
+            Cell::toned(self.status(), health_tone(self)),
             Cell::new(format!("{ready}/{wanted}")),
             Cell::new(clusters.join(",")),
             Cell::new(self.profile),
@@ -50,10 +55,23 @@ impl Row for AppView {
             Cell::new(self.durable_on),
             Cell::new(&self.energy),
             Cell::new(self.uid),
+            Cell::maybe(self.problems.first().map(|problem| &problem.reason)),
         ]
     }
 
     fn matches_name(&self, name: &str) -> bool {
         self.name.as_str() == name
+    }
+
+    fn sort(rows: &mut [Self]) {
+        rows.sort_by(|a, b| (&a.namespace, &a.name).cmp(&(&b.namespace, &b.name)));
+    }
+
+    fn workload(&self) -> Option<Workload> {
+        Some((self.namespace.clone(), self.name.clone(), None))
+    }
+
+    fn full_name(&self) -> Option<String> {
+        Some(self.name.to_string())
     }
 }

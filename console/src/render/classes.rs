@@ -39,6 +39,10 @@ impl Row for ClassDocument {
         ]
     }
 
+    fn full_name(&self) -> Option<String> {
+        Some(self.name().to_owned())
+    }
+
     fn matches_name(&self, name: &str) -> bool {
         self.name() == name
     }

@@ -69,6 +69,10 @@ impl Row for ClusterView {
         name_and_status.into_iter().chain(figures).collect()
     }
 
+    fn full_name(&self) -> Option<String> {
+        Some(self.name.to_string())
+    }
+
     fn matches_name(&self, name: &str) -> bool {
         self.name.as_str() == name
     }

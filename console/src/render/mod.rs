@@ -2,7 +2,7 @@
 
 pub(crate) mod actor_detail;
 pub(crate) mod actors;
-mod apps;
+pub(crate) mod apps;
 mod certs;
 mod checks;
 mod classes;
@@ -40,6 +40,7 @@ pub(crate) mod weeks;
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
+use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 use codeco_protocol::units::WallTime;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -49,6 +50,9 @@ pub(crate) use shadow::shadow;
 pub(crate) use summary::summary;
 pub(crate) use table::{Cell, Column, Table, TableOptions, Tone};
 pub(crate) use traffic::bandwidth;
+
+/// An application, or one of its services.
+pub(crate) type Workload = (Namespace, AppName, Option<ServiceName>);
 
 /// An API view that can be shown as a table row.
 pub(crate) trait Row: Serialize + DeserializeOwned {
@@ -60,6 +64,16 @@ pub(crate) trait Row: Serialize + DeserializeOwned {
     fn cells(&self, now: WallTime) -> Vec<Cell>;
     /// Returns `true` if `name`, as given on the command line, refers to this object.
     fn matches_name(&self, name: &str) -> bool;
+    /// Returns the name that other commands accept, if objects of this kind have one.
+    fn full_name(&self) -> Option<String> {
+        None
+    }
+    /// Returns the application or service whose labels this object has, for `--selector`.
+    fn workload(&self) -> Option<Workload> {
+        None
+    }
+    /// Sorts a list that the API returns in the order of uids.
+    fn sort(_: &mut [Self]) {}
     /// Removes the objects whose name has passed to another one.
     fn drop_superseded(_: &mut Vec<Self>) {}
     /// Returns `true` if the default table leaves this object out.

@@ -70,6 +70,10 @@ impl Row for NodeView {
         ]
     }
 
+    fn full_name(&self) -> Option<String> {
+        Some(format!("{}/{}", self.cluster, self.name))
+    }
+
     /// Matches `node` or `cluster/node`.
     fn matches_name(&self, name: &str) -> bool {
         self.name.as_str() == name || format!("{}/{}", self.cluster, self.name) == name

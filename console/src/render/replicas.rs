@@ -4,7 +4,7 @@ use codeco_protocol::api::{ReplicaPhase, ReplicaView};
 use codeco_protocol::units::WallTime;
 
 use super::numbers::{age, since};
-use super::{Cell, Column, Row, Tone};
+use super::{Cell, Column, Row, Tone, Workload};
 
 /// Returns a replica's display name: `app/service-index`.
 pub(crate) fn replica_name(replica: &ReplicaView) -> String {
@@ -64,6 +64,20 @@ impl Row for ReplicaView {
         let service = format!("{}/{}", self.app, self.service);
         let short = format!("{}-{}", self.service, self.index);
         [full.as_str(), &service, &short, self.app.as_str()].contains(&name)
+    }
+
+    fn sort(rows: &mut [Self]) {
+        rows.sort_by(|a, b| {
+            (&a.namespace, &a.app, &a.service, a.index).cmp(&(&b.namespace, &b.app, &b.service, b.index))
+        });
+    }
+
+    fn workload(&self) -> Option<Workload> {
+        Some((self.namespace.clone(), self.app.clone(), Some(self.service.clone())))
+    }
+
+    fn full_name(&self) -> Option<String> {
+        Some(replica_name(self))
     }
 }
 

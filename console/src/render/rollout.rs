@@ -35,8 +35,10 @@ pub(crate) fn status(app: &AppView, wide: bool) -> String {
     let progressing = app.conditions.iter().find(|condition| condition.kind == "Progressing");
     let mut text = rollback_line(app);
     if app.rollouts.is_empty() {
-        let state = progressing.map_or("no copy is being replaced", |condition| &condition.message);
-        return format!("{text}app/{} has no waves; {}\n", app.name, clean(state));
+        let (ready, wanted) = app.ready_of_wanted();
+        let state =
+            progressing.map_or_else(|| "no rollout is in progress".to_owned(), |it| clean(&it.message));
+        return format!("{text}app/{} has {ready} of {wanted} replicas ready; {state}\n", app.name);
     }
     for rollout in &app.rollouts {
         let has_wave = rollout.waves > 0 && rollout.phase != RolloutPhase::Complete;
@@ -61,12 +63,6 @@ pub(crate) fn status(app: &AppView, wide: bool) -> String {
     }
     if let Some(condition) = progressing {
         text += &format!("Replicas of {}\n", clean(&condition.message));
-    }
-    if app.rollouts.iter().any(|rollout| rollout.phase == RolloutPhase::Stopped) {
-        text += &format!(
-            "`codeco rollback app/{} -n {}` restores the previous version\n",
-            app.name, app.namespace
-        );
     }
     text
 }

@@ -88,6 +88,10 @@ impl Row for SourceView {
         ]
     }
 
+    fn full_name(&self) -> Option<String> {
+        Some(self.name())
+    }
+
     /// Matches `CLASS` or `CLASS/ID`.
     fn matches_name(&self, name: &str) -> bool {
         self.class == name || self.name() == name

@@ -45,7 +45,7 @@ impl Row for ChangeView {
     }
 }
 
-/// Returns a line such as `Apps  2 of 3 well, 1 short`. States that nothing has are left out.
+/// Returns a line such as `Apps  2 of 3 healthy, 1 degraded`. States that nothing has are left out.
 fn count_line(title: &str, good: u32, all: u32, state: &str, others: &[(u32, &str)]) -> String {
     let others = others.iter().filter(|(count, _)| *count > 0);
     others.fold(format!("{title:<10}{good} of {all} {state}"), |line, (count, state)| {
@@ -80,12 +80,12 @@ pub(crate) fn summary(view: &SummaryView) -> String {
     let counts = &view.counts;
     let clusters = [
         (counts.clusters_degraded, "degraded"),
-        (counts.clusters_silent, "silent"),
+        (counts.clusters_silent, "unreachable"),
         (counts.clusters_unknown, "unknown"),
     ];
     let apps = [
-        (counts.apps_changing, "changing"),
-        (counts.apps_short, "short"),
+        (counts.apps_changing, "progressing"),
+        (counts.apps_short, "degraded"),
         (counts.apps_failed, "failed"),
         (counts.apps_unknown, "unknown"),
     ];
@@ -93,9 +93,9 @@ pub(crate) fn summary(view: &SummaryView) -> String {
     let mut lines: Vec<String> =
         is_past.then(|| format!("{:<10}{}", "At", rfc3339(view.at))).into_iter().collect();
     lines.extend([
-        count_line("Clusters", counts.clusters_well, counts.clusters, "well", &clusters),
+        count_line("Clusters", counts.clusters_well, counts.clusters, "healthy", &clusters),
         count_line("Nodes", counts.nodes_ready, counts.nodes, "ready", &[]),
-        count_line("Apps", counts.apps_well, counts.apps, "well", &apps),
+        count_line("Apps", counts.apps_well, counts.apps, "healthy", &apps),
         count_line("Replicas", counts.replicas_ready, counts.replicas_wanted, "ready", &[]),
         String::new(),
     ]);

@@ -14,7 +14,7 @@ use super::Gateway;
 use super::actions::{Action, Actor, CUT_SECONDS, Fault, Member, PAUSE_SECONDS, Place, Services};
 use super::obstacles::Obstacle;
 use crate::client::Client;
-use crate::commands::fates::Fate;
+use crate::commands::fates::{Fate, Forecast};
 use crate::commands::{drain, history, scale, to_yaml};
 use crate::failure::{ExitClass, Failure};
 use crate::render::differences;
@@ -271,18 +271,18 @@ impl Preview {
         rows.items.retain(|row| !drain::is_of_a_predecessor(&target, row));
         let apps = drain::apps_of(client, &rows.items)?;
         self.say(format!("No new replica is placed on {} until it is uncordoned.", place_name(place)));
-        let fate_of = |row| Some((Fate::of(row, &apps, &target)?, replica_name(row)));
-        let fates: Vec<(Fate, String)> = rows.items.iter().filter_map(fate_of).collect();
+        let Forecast { fates, warnings } = Forecast::of(client, &rows.items, &apps, &target);
         if fates.is_empty() && rows.warnings.is_empty() {
             self.say("No replica runs there.");
         }
         for fate in Fate::ALL {
-            let names: Vec<String> = fates.iter().filter(|it| it.0 == fate).map(|it| it.1.clone()).collect();
+            let names: Vec<String> =
+                fates.iter().filter(|it| it.0 == fate).map(|it| replica_name(it.1)).collect();
             let list = if fate == Fate::Unknown { &mut self.warnings } else { &mut self.effect };
             list.extend(sentence(&names, fate.words()));
         }
-        let of_data = drain::data_warnings(&target, &rows.items, &apps).into_iter().take(NAMED_MAX);
-        self.warnings.extend(of_data.map(|warning| format!("The replica {warning}.")));
+        let warnings = warnings.into_iter().chain(drain::data_warnings(&target, &rows.items, &apps));
+        self.warnings.extend(warnings.take(NAMED_MAX).map(|warning| format!("The replica {warning}.")));
         self.warnings.extend(rows.warnings);
         Ok(())
     }

@@ -4,63 +4,13 @@ use clap::{Arg, Command, CommandFactory as _};
 
 use super::configuration_page::{DAEMONS, assert_page, meaning};
 use crate::Cli;
+use crate::help::GROUPS;
 
 /// The page is written by hand up to this line, and generated after it.
 const MARK: &str = "<!-- Generated from the commands by a test; edit their doc comments. -->\n\n";
 
 /// Options of the root command, which are not repeated under each subcommand.
 const GLOBAL_OPTIONS: [&str; 4] = ["help", "agent", "context", "contexts"];
-
-/// The sections of the page. Every command is in one.
-const GROUPS: &[(&str, &[&str])] = &[
-    (
-        "Change applications",
-        &[
-            "apply",
-            "plan",
-            "convert",
-            "scale",
-            "restart",
-            "run",
-            "history",
-            "rollback",
-            "repin",
-            "rollout",
-            "delete",
-            "take-over",
-        ],
-    ),
-    (
-        "Look inside",
-        &[
-            "status",
-            "get",
-            "describe",
-            "graph",
-            "explain",
-            "recommend",
-            "console",
-            "top",
-            "logs",
-            "exec",
-            "port-forward",
-            "doctor",
-            "measure",
-            "report",
-            "version",
-        ],
-    ),
-    (
-        "Maintain nodes and clusters",
-        &["cordon", "uncordon", "drain", "rebalance", "node", "cluster", "brake", "electorate", "models"],
-    ),
-    (
-        "Control access",
-        &["context", "login", "token", "rules", "privacy", "audit", "certs", "cert", "ca", "site"],
-    ),
-    ("Install and run", &["setup", "install", "join", "hub", "agent", "scheduler", "completion", "manual"]),
-    ("Try and test", &["dev", "fault", "simulate"]),
-];
 
 /// Returns an argument as it is typed: `-o, --output FORMAT` or `NAME...`.
 fn spelling(argument: &Arg) -> String {

@@ -92,8 +92,8 @@ fn selector_is_normalised_and_validated_before_the_request() {
     let wrong = fixture.run(&["get", "nodes", "-l", "zone=a,disk in ssd"]);
     assert_eq!(wrong.class, ExitClass::Usage);
     assert!(wrong.stderr.contains("found \"disk in ssd\", expected KEY=VALUE"), "{}", wrong.stderr);
-    let misplaced = fixture.run(&["get", "apps", "-l", "a=b"]);
-    assert!(misplaced.stderr.contains("--selector is not for apps, but for nodes"), "{}", misplaced.stderr);
+    let misplaced = fixture.run(&["get", "links", "-l", "a=b"]);
+    assert!(misplaced.stderr.contains("--selector is not for links, but for "), "{}", misplaced.stderr);
     // Only the first, valid selector has reached the hub.
     assert_eq!(fixture.fleet.calls().len(), 1);
 }

@@ -181,7 +181,7 @@ fn hub_reports_an_invalid_manifest_with_file_and_field() {
 fn usage_errors_and_missing_objects_have_their_own_exit_classes() {
     let fixture = Fixture::new();
     for wrong in [
-        &["get", "pods"][..],
+        &["get", "secrets"][..],
         &["apply"],
         &["token", "create"],
         &["describe", "node"],

@@ -39,6 +39,8 @@ pub(super) struct FakeFleet {
     /// Signalled when the application named `held` is requested. The response then waits for `release`.
     pub(super) entered: Mutex<Option<mpsc::Sender<()>>>,
     pub(super) release: Notify,
+    /// An application and its replicas, which are listed instead of the usual ones.
+    pub(super) app: Mutex<Option<(AppView, Vec<ReplicaView>)>>,
     /// Nodes that are listed before the usual ones.
     pub(super) more_nodes: Mutex<Vec<NodeView>>,
     /// The sources.
@@ -136,7 +138,8 @@ impl Fleet for FakeFleet {
             }
             _ => {}
         }
-        let mut list = List::new("App", vec![app()]);
+        let app = self.app.lock().unwrap().clone().map_or_else(app, |(app, _)| app);
+        let mut list = List::new("App", vec![app]);
         list.items
             .retain(|app| requested.is_empty() || requested == "held" || app.name.as_str() == requested);
         list.warnings = vec!["edge-2-a did not answer in time".to_owned()];
@@ -387,7 +390,7 @@ impl Fleet for FakeFleet {
     }
 
     async fn replicas(&self, _: Filter) -> Result<List<ReplicaView>, ApiError> {
-        Ok(List::new("Replica", replicas()))
+        Ok(List::new("Replica", self.app.lock().unwrap().clone().map_or_else(replicas, |(_, rows)| rows)))
     }
 
     async fn nodes(&self, filter: Filter) -> Result<List<NodeView>, ApiError> {

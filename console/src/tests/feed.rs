@@ -144,7 +144,7 @@ fn lists_are_filtered_by_state_and_text() {
         assert_eq!(fixture.run(&["get", "apps", filter[0], filter[1]]).stdout, "");
     }
     let refused = fixture.run(&["get", "apps", "--state", "ill"]).stderr;
-    assert!(refused.contains("expected one of Pending, Placing, Running"), "{refused}");
+    assert!(refused.contains("Pending, Placing, Progressing, Running"), "{refused}");
     let misplaced = fixture.run(&["get", "links", "--state", "up"]).stderr;
     assert!(misplaced.contains("--state is not for links"), "{misplaced}");
 }
@@ -155,9 +155,9 @@ fn status_names_the_trouble_its_next_step_and_the_last_changes() {
     assert_eq!(
         fixture.run(&["status"]).stdout,
         "\
-Clusters  1 of 2 well, 1 silent
+Clusters  1 of 2 healthy, 1 unreachable
 Nodes     2 of 4 ready
-Apps      2 of 3 well, 1 short
+Apps      2 of 3 healthy, 1 degraded
 Replicas  5 of 6 ready
 
 Needs attention

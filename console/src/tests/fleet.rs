@@ -251,6 +251,7 @@ pub(super) fn planned() -> Vec<PlannedReplica> {
         from_cluster: None,
         from_node: None,
         reason: "it needs a cluster: edge-1 is the only candidate left".to_owned(),
+        obstacle: None,
         intents: Vec::new(),
         candidates: cluster_decision().candidates,
     };

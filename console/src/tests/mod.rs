@@ -8,6 +8,7 @@ mod commands;
 mod commands_page;
 mod configuration_page;
 mod diagnostics;
+mod exit_codes;
 mod failures;
 mod fake_fleet;
 mod feed;

@@ -20,8 +20,8 @@ fn plain<R: Row>(rows: &[R]) -> String {
 #[test]
 fn table_of_each_kind_is_as_people_know_it() {
     insta::assert_snapshot!(wide(&[fleet::app()]), @r"
-    NAMESPACE   NAME    STATUS    READY   CLUSTERS   PROFILE   AGE   GENERATION   DURABLE-ON   ENERGY             UID
-    default     media   Running   2/2     edge-1     Latency   3m    2            3            at least 12.3 kJ   00000000-0000-4000-8000-000000000001
+    NAMESPACE   NAME    STATUS    READY   CLUSTERS   PROFILE   AGE   GENERATION   DURABLE-ON   ENERGY             UID                                    REASON
+    default     media   Running   2/2     edge-1     Latency   3m    2            3            at least 12.3 kJ   00000000-0000-4000-8000-000000000001   -
     ");
     insta::assert_snapshot!(plain(&fleet::replicas()), @r"
     NAME             READY   STATUS            RESTARTS   CLUSTER   NODE       AGE

@@ -154,6 +154,7 @@ fn fetch(client: &Client, view: View) -> Result<ViewData, Failure> {
         }
         View::Apps => {
             data.apps = lists.read("apps", None)?;
+            crate::render::Row::sort(&mut data.apps);
             data.replicas = lists.read("replicas", None)?;
         }
         View::Decisions => data.decisions = lists.read("decisions", Some(RECORDS_MAX))?,

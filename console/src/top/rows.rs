@@ -14,6 +14,7 @@ use codeco_protocol::units::WallTime;
 use super::state::{View, ViewData};
 use super::words;
 use crate::render::actors::{finding, micros, per_second, state_tone};
+use crate::render::apps::health_tone;
 use crate::render::nodes::status_labels;
 use crate::render::numbers::{age, millis, since};
 use crate::render::{Cell, Column, Row, TableOptions, Tone, actor_detail, explain, table};
@@ -66,7 +67,7 @@ pub(super) fn titles(view: View) -> &'static [&'static str] {
         View::Actors => {
             &["ACTOR", "STATE", "WAITING", "MESSAGES", "LONG WAIT", "LONG WORK", "RESTARTS", "TROUBLE"]
         }
-        View::Apps => &["NAME", "STATUS", "READY", "CLUSTER", "NODE", "RESTARTS", "AGE"],
+        View::Apps => &["NAME", "STATUS", "READY", "CLUSTER", "NODE", "RESTARTS", "AGE", "REASON"],
         View::Decisions => &["AGE", "REPLICA", "CHOICE OF", "CHOSEN", "NEXT BEST", "REASON"],
         View::Events => &["AGE", "MEMBER", "EVENT", "ABOUT", "MESSAGE"],
     }
@@ -250,16 +251,16 @@ fn apps(data: &ViewData, now: WallTime) -> Vec<Line> {
     let mut lines = Vec::new();
     for app in &data.apps {
         let (ready, wanted) = app.ready_of_wanted();
-        let all_ready = ready >= wanted;
         let clusters: Vec<&str> = app.clusters.iter().map(ClusterName::as_str).collect();
         let cells = vec![
             Cell::new(format!("{}/{}", app.namespace, app.name)),
-            Cell::toned(words::of_name(&app.status()), if all_ready { Tone::Good } else { Tone::Busy }),
+            Cell::toned(words::of_name(&app.status()), health_tone(app)),
             Cell::new(format!("{ready} of {wanted}")),
             Cell::new(clusters.join(",")),
             Cell::new(""),
             Cell::new(""),
             Cell::new(since(app.created_at, now)),
+            Cell::maybe(app.problems.first().map(|problem| &problem.reason)),
         ];
         let replicas = || replicas_by_app.get(&(&app.namespace, &app.name)).into_iter().flatten().copied();
         lines.push(Line {
@@ -269,7 +270,7 @@ fn apps(data: &ViewData, now: WallTime) -> Vec<Line> {
         });
         lines.extend(replicas().map(|replica| {
             let tone = if replica.ready { Tone::Good } else { Tone::Bad };
-            let stale = if replica.stale { " when last heard" } else { "" };
+            let stale = if replica.stale { " (stale)" } else { "" };
             let cells = vec![
                 Cell::new(format!("  {}-{}", replica.service, replica.index)),
                 Cell::toned(words::of_name(&replica.status()) + stale, tone),
@@ -278,6 +279,7 @@ fn apps(data: &ViewData, now: WallTime) -> Vec<Line> {
                 Cell::maybe(replica.node.as_ref()),
                 Cell::new(replica.restarts),
                 Cell::new(since(replica.since, now)),
+                Cell::maybe(replica.reason.as_ref()),
             ];
             Line { subject: replica_subject(replica), ..plain_line(replica_key(replica), cells) }
         }));

@@ -81,7 +81,7 @@ fn job_that_waits_for_its_time_is_shown_as_scheduled() {
     let mut state = showing(View::Apps);
     state.on_response(Ok(jobs));
     let statuses: Vec<String> = state.rows(NOW).iter().map(|row| row.cells[1].text.clone()).collect();
-    assert_eq!(statuses, ["scheduled", "scheduled", "scheduled when last heard"]);
+    assert_eq!(statuses, ["scheduled", "scheduled", "scheduled (stale)"]);
 }
 
 #[test]

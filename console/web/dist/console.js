@@ -1700,8 +1700,14 @@ function clockTime(at, now2) {
 function fullTime(at) {
   return isDate(at) ? FULL_TIME.format(at) : UNKNOWN;
 }
+var LABELS = /* @__PURE__ */ new Map([
+  ["Well", "healthy"],
+  ["Changing", "progressing"],
+  ["Short", "degraded"],
+  ["Silent", "unreachable"]
+]);
 function words(name) {
-  return name.replace(/([a-z])([A-Z])/g, "$1 $2").toLowerCase();
+  return LABELS.get(name) ?? name.replace(/([a-z])([A-Z])/g, "$1 $2").toLowerCase();
 }
 function capitalised(text) {
   return text.charAt(0).toUpperCase() + text.slice(1);
@@ -2035,7 +2041,7 @@ function switchTheme() {
 
 // src/screens/place/nodeState.ts
 function nodeState(status) {
-  return status === "Unknown" ? "silent" : words(status);
+  return status === "Unknown" ? "unreachable" : words(status);
 }
 function maintenanceOf(node) {
   const has = (type) => node.conditions?.some((it) => it.type === type && it.status === "True");
@@ -2044,11 +2050,6 @@ function maintenanceOf(node) {
 }
 function isPrivate({ conditions = [] }) {
   return conditions.some(({ type }) => type === "Private");
-}
-
-// src/screens/place/replicaState.ts
-function replicaState(phase) {
-  return phase === "Lost" ? "silent" : words(phase);
 }
 
 // src/ui/tone.ts
@@ -2128,6 +2129,15 @@ var RUN_TONE = {
   Stopped: "idle"
 };
 
+// src/screens/place/replicaState.ts
+function replicaState(phase) {
+  return phase === "Lost" ? "unreachable" : words(phase);
+}
+function rowState({ phase, restarting }) {
+  if (restarting) return { state: "restarting", tone: "warning" };
+  return { state: replicaState(phase), tone: REPLICA_TONE[phase] };
+}
+
 // src/shell/Search.tsx
 var FOUND_OF_EACH_KIND = 6;
 function useFound(typed) {
@@ -2164,8 +2174,7 @@ function useFound(typed) {
       kind: "replica",
       name: `${appName(replica.namespace, replica.app)}/${replica.service}-${replica.index}`,
       href: placementLink(replica),
-      tone: REPLICA_TONE[replica.phase],
-      state: replicaState(replica.phase)
+      ...rowState(replica)
     }))
   ];
   found.sort((a5, b4) => Number(b4.name === search) - Number(a5.name === search));
@@ -3187,7 +3196,7 @@ function ClusterState({ cell }) {
 function Trouble2({ cell }) {
   if (cell.health === "Well" || cell.since == null) return null;
   return /* @__PURE__ */ a4("span", { children: [
-    cell.health === "Silent" ? "last heard" : "since",
+    cell.health === "Silent" ? "last seen" : "since",
     " ",
     /* @__PURE__ */ a4(Since, { at: cell.since })
   ] });
@@ -3321,7 +3330,12 @@ function ClusterMap({ cells }) {
 // src/screens/fleet/Lists.tsx
 var ROWS_OF_A_PAGE = 100;
 function Filters({ states }) {
-  const options = [{ value: "", title: "any" }, ...states.map((state) => ({ value: state, title: state }))];
+  const offered = /* @__PURE__ */ new Set([...states, address.value.query.state || ""]);
+  offered.delete("");
+  const options = [
+    { value: "", title: "any" },
+    ...[...offered].map((state) => ({ value: state, title: state }))
+  ];
   return /* @__PURE__ */ a4($, { children: [
     /* @__PURE__ */ a4(Choice, { label: "State", parameter: "state", options }),
     /* @__PURE__ */ a4(TextFilter, { label: "Filter by name" })
@@ -3354,7 +3368,7 @@ function Applications() {
       Panel,
       {
         title: "By namespace and name",
-        tools: /* @__PURE__ */ a4(Filters, { states: ["well", "changing", "short", "failed", "unknown"] }),
+        tools: /* @__PURE__ */ a4(Filters, { states: ["healthy", "progressing", "degraded", "failed", "unknown"] }),
         children: /* @__PURE__ */ a4(Loaded, { resource: apps, children: (data) => /* @__PURE__ */ a4($, { children: [
           /* @__PURE__ */ a4(
             Table,
@@ -3410,7 +3424,9 @@ function PlaceTabs({ current }) {
 function matchingClusters(cells) {
   const { state } = address.value.query;
   const text = searchText()?.toLowerCase() ?? "";
-  return cells.filter(({ name, health }) => name.includes(text) && (!state || words(health) === state)).sort(
+  return cells.filter(
+    ({ name, health }) => name.includes(text) && (!state || [words(health), health.toLowerCase()].includes(state))
+  ).sort(
     (a5, b4) => Number(a5.health === "Well") - Number(b4.health === "Well") || compareNames(a5.name, b4.name)
   );
 }
@@ -3427,42 +3443,49 @@ function Clusters() {
   const fleet = useSummary();
   return /* @__PURE__ */ a4($, { children: [
     /* @__PURE__ */ a4(PlaceTabs, { current: "Clusters" }),
-    /* @__PURE__ */ a4(Panel, { title: "The unwell first", tools: /* @__PURE__ */ a4(Filters, { states: ["well", "degraded", "silent", "unknown"] }), children: /* @__PURE__ */ a4(Loaded, { resource: fleet, children: ({ clusters }) => /* @__PURE__ */ a4(
-      Table,
+    /* @__PURE__ */ a4(
+      Panel,
       {
-        label: "Clusters",
-        rows: matchingClusters(clusters),
-        keyOf: ({ name }) => name,
-        empty: emptyText("cluster"),
-        columns: [
-          { title: "Name", cell: ({ name }) => /* @__PURE__ */ a4("a", { href: clusterLink(name), children: name }) },
-          { title: "State", cell: (cell) => /* @__PURE__ */ a4(ClusterState, { cell }) },
-          { title: "Since", cell: ({ since }) => /* @__PURE__ */ a4(Since, { at: since }) },
+        title: "Unhealthy first",
+        tools: /* @__PURE__ */ a4(Filters, { states: ["healthy", "degraded", "unreachable", "unknown"] }),
+        children: /* @__PURE__ */ a4(Loaded, { resource: fleet, children: ({ clusters }) => /* @__PURE__ */ a4(
+          Table,
           {
-            title: "Nodes ready",
-            cell: ({ health, nodes, nodesReady }) => health === "Well" || health === "Degraded" ? `${whole(nodesReady)} of ${whole(nodes)}` : /* @__PURE__ */ a4(Absent, {}),
-            kind: "number"
-          },
-          {
-            title: "Replicas",
-            cell: ({ health, replicas }) => health === "Unknown" ? /* @__PURE__ */ a4(Absent, {}) : whole(replicas),
-            kind: "number",
-            rank: "minor"
-          },
-          {
-            title: "CPU or memory reserved",
-            cell: ({ load }) => /* @__PURE__ */ a4(Load2, { percent: load }),
-            rank: "minor"
-          },
-          {
-            title: "Details",
-            cell: ({ message }) => /* @__PURE__ */ a4(Prose, { text: message }),
-            kind: "prose",
-            rank: "minor"
+            label: "Clusters",
+            rows: matchingClusters(clusters),
+            keyOf: ({ name }) => name,
+            empty: emptyText("cluster"),
+            columns: [
+              { title: "Name", cell: ({ name }) => /* @__PURE__ */ a4("a", { href: clusterLink(name), children: name }) },
+              { title: "State", cell: (cell) => /* @__PURE__ */ a4(ClusterState, { cell }) },
+              { title: "Since", cell: ({ since }) => /* @__PURE__ */ a4(Since, { at: since }) },
+              {
+                title: "Nodes ready",
+                cell: ({ health, nodes, nodesReady }) => health === "Well" || health === "Degraded" ? `${whole(nodesReady)} of ${whole(nodes)}` : /* @__PURE__ */ a4(Absent, {}),
+                kind: "number"
+              },
+              {
+                title: "Replicas",
+                cell: ({ health, replicas }) => health === "Unknown" ? /* @__PURE__ */ a4(Absent, {}) : whole(replicas),
+                kind: "number",
+                rank: "minor"
+              },
+              {
+                title: "CPU or memory reserved",
+                cell: ({ load }) => /* @__PURE__ */ a4(Load2, { percent: load }),
+                rank: "minor"
+              },
+              {
+                title: "Details",
+                cell: ({ message }) => /* @__PURE__ */ a4(Prose, { text: message }),
+                kind: "prose",
+                rank: "minor"
+              }
+            ]
           }
-        ]
+        ) })
       }
-    ) }) })
+    )
   ] });
 }
 function Nodes() {
@@ -3491,7 +3514,7 @@ function Nodes() {
               cell: ({ status }) => /* @__PURE__ */ a4(Status, { tone: NODE_TONE[status], children: nodeState(status) })
             },
             { title: "Since", cell: ({ since }) => /* @__PURE__ */ a4(Since, { at: since }) },
-            { title: "Role", cell: ({ lead }) => lead ? "lead" : "node", rank: "minor" }
+            { title: "Role", cell: ({ lead }) => lead ? "leader" : "node", rank: "minor" }
           ]
         }
       ),
@@ -3533,7 +3556,7 @@ function ReplicaRows({ about, concerns }) {
           },
           {
             title: "State",
-            cell: ({ phase }) => /* @__PURE__ */ a4(Status, { tone: REPLICA_TONE[phase], children: replicaState(phase) })
+            cell: (row) => /* @__PURE__ */ a4(Status, { tone: rowState(row).tone, children: rowState(row).state })
           },
           {
             title: "Node",
@@ -4650,7 +4673,7 @@ function Live({ copies, isPrivate: isPrivate2 }) {
   return /* @__PURE__ */ a4(
     Table,
     {
-      label: "Use of replicas",
+      label: "Usage of replicas",
       rows: copies,
       keyOf: (_5, index) => index,
       empty: isPrivate2 ? "It runs in private clusters." : "No node reports a replica of it.",
@@ -4659,7 +4682,7 @@ function Live({ copies, isPrivate: isPrivate2 }) {
         { title: "Node", cell: (copy) => /* @__PURE__ */ a4(Place, { cluster: copy.cluster, node: copy.node }), rank: "minor" },
         { title: "CPU", cell: against("cpu"), kind: "plot" },
         { title: "Memory", cell: against("memory"), kind: "plot" },
-        { title: "Promised", cell: promise, rank: "minor" },
+        { title: "Reserved", cell: promise, rank: "minor" },
         { title: "At a limit", cell: limits, rank: "minor" }
       ]
     }
@@ -4699,7 +4722,14 @@ function Use({ app }) {
   const weeks = useResource(api("/recommendations", about), { everyMs: 15e3 });
   const isPrivate2 = (app.energy?.privateIn ?? []).length > 0;
   return /* @__PURE__ */ a4($, { children: [
-    /* @__PURE__ */ a4(Panel, { title: "Use now", note: "The thin bar is what a replica uses, and the wide one what it requests.", children: /* @__PURE__ */ a4(Loaded, { resource: usage, children: ({ items }) => /* @__PURE__ */ a4(Live, { copies: items, isPrivate: isPrivate2 }) }) }),
+    /* @__PURE__ */ a4(
+      Panel,
+      {
+        title: "Current usage",
+        note: "The thin bar is what a replica uses, and the wide one what it requests.",
+        children: /* @__PURE__ */ a4(Loaded, { resource: usage, children: ({ items }) => /* @__PURE__ */ a4(Live, { copies: items, isPrivate: isPrivate2 }) })
+      }
+    ),
     /* @__PURE__ */ a4(Panel, { title: "Energy", children: /* @__PURE__ */ a4(Energy, { app }) }),
     /* @__PURE__ */ a4(Panel, { title: "Learned weeks", note: "The peak of one replica in each hour.", children: /* @__PURE__ */ a4(Loaded, { resource: weeks, children: ({ items }) => items.map((service) => /* @__PURE__ */ a4("div", { class: "inset", children: [
       /* @__PURE__ */ a4("h3", { children: service.service }),
@@ -4719,7 +4749,7 @@ function AppEvents({ app: { namespace, name } }) {
 var TABS = [
   { title: "Overview", path: void 0, View: Overview },
   { title: "Logs", path: "logs", View: Logs },
-  { title: "Use and energy", path: "use", View: Use },
+  { title: "Usage and energy", path: "use", View: Use },
   { title: "Scaling", path: "scaling", View: Scaling },
   { title: "Runs", path: "runs", View: Runs },
   { title: "Revisions", path: "revisions", View: Revisions },
@@ -4727,6 +4757,7 @@ var TABS = [
 ];
 var hasJobs = (app) => app?.services?.some(({ job }) => job != null) ?? false;
 var isScaled = (app) => app?.services?.some((it) => it.autoscale != null) ?? false;
+var listsProblems = (row) => moment.value === void 0 && (row.problems?.length ?? 0) > 0;
 function State({ row }) {
   const ready = `${whole(row.replicasReady)} of ${counted(row.replicasWanted, "replica")} ready`;
   return /* @__PURE__ */ a4($, { children: [
@@ -4736,23 +4767,36 @@ function State({ row }) {
       "since ",
       /* @__PURE__ */ a4(Since, { at: row.since })
     ] }),
-    row.message && /* @__PURE__ */ a4(Prose, { text: `: ${row.message}` }),
+    row.message && !listsProblems(row) && /* @__PURE__ */ a4(Prose, { text: `: ${row.message}` }),
     ". Generation ",
     row.generation,
     row.replicasWanted > 0 && `, ${ready}`,
     "."
   ] });
 }
-function NextStep({ namespace, app }) {
-  const entry = summary.value?.attention.find(
-    ({ subjects }) => subjects.some((subject) => subject.namespace === namespace && subject.app === app)
-  );
-  if (entry === void 0 || moment.value !== void 0) return null;
-  return /* @__PURE__ */ a4(Notice, { tone: entry.cause === "RolloutStopped" ? "failed" : "warning", children: [
-    /* @__PURE__ */ a4("strong", { children: "Next step:" }),
-    " ",
-    /* @__PURE__ */ a4(Prose, { text: entry.next })
-  ] });
+function Problems({ row }) {
+  if (!listsProblems(row)) return null;
+  return /* @__PURE__ */ a4($, { children: row.problems?.map(({ reason, service, message, detail, next }, index) => /* @__PURE__ */ a4(
+    Notice,
+    {
+      tone: index === 0 && row.health === "Failed" ? "failed" : "warning",
+      children: [
+        /* @__PURE__ */ a4("strong", { children: [
+          reason,
+          ":"
+        ] }),
+        " ",
+        /* @__PURE__ */ a4(Prose, { text: detail == null ? `${message}.` : `${message}: ${detail}.` }),
+        next != null && /* @__PURE__ */ a4($, { children: [
+          " ",
+          /* @__PURE__ */ a4("strong", { children: "Next step:" }),
+          " ",
+          /* @__PURE__ */ a4(Prose, { text: next })
+        ] })
+      ]
+    },
+    `${reason} ${service}`
+  )) });
 }
 function Actions({ app }) {
   const target = { namespace: app.namespace, app: app.name };
@@ -4806,7 +4850,7 @@ function Application({ namespace, app, tab }) {
         ]
       }
     ),
-    /* @__PURE__ */ a4(NextStep, { namespace, app }),
+    row && /* @__PURE__ */ a4(Problems, { row }),
     /* @__PURE__ */ a4(Tabs, { label: "Parts of the application", tabs }),
     !isOverview && current.path !== "events" && /* @__PURE__ */ a4(PresentOnly, { what: `an application's ${current.title.toLowerCase()}` }),
     isOverview && at !== void 0 ? /* @__PURE__ */ a4(ReplicaRows, { about: { namespace, app }, concerns }) : /* @__PURE__ */ a4(Loaded, { resource: apps, children: () => view ? /* @__PURE__ */ a4(current.View, { app: view }) : /* @__PURE__ */ a4(Empty, { children: [
@@ -4825,7 +4869,7 @@ var STANDINGS = {
   Fits: { tone: "idle", text: "fits" },
   Refused: { tone: "warning", text: "refused" },
   NotAsked: { tone: "unknown", text: "not asked" },
-  Silent: { tone: "silent", text: "silent" }
+  Silent: { tone: "silent", text: "unreachable" }
 };
 function placeOf({ cluster, node }) {
   return node == null ? { name: cluster, href: clusterLink(cluster) } : { name: `${cluster}/${node}`, href: nodeLink(cluster, node) };
@@ -4991,7 +5035,7 @@ function WhatIf({ replica, placement }) {
 var STEP_NAMES = {
   Bid: "Bids asked for",
   Offer: "Offered to the cluster",
-  Reserve: "Room reserved",
+  Reserve: "Capacity reserved",
   Commit: "Committed",
   Ready: "Ready"
 };
@@ -5040,7 +5084,7 @@ function Level({ title, decision, funnel, missing }) {
       /* @__PURE__ */ a4("p", { children: /* @__PURE__ */ a4(Prose, { text: decision.reason }) }),
       /* @__PURE__ */ a4(Scores, { candidates: decision.candidates ?? [], chosen: decision.chosen }),
       sentences.length > 0 && /* @__PURE__ */ a4("details", { children: [
-        /* @__PURE__ */ a4("summary", { children: "Intents and learned use, at that time" }),
+        /* @__PURE__ */ a4("summary", { children: "Intents and learned usage, at that time" }),
         /* @__PURE__ */ a4("ul", { children: sentences.map((sentence) => /* @__PURE__ */ a4("li", { children: /* @__PURE__ */ a4(Prose, { text: sentence }) }, sentence)) })
       ] })
     ] })
@@ -5066,7 +5110,7 @@ function Reasons({ placement, replica }) {
           title: "Choice of the node",
           decision: placement.node,
           funnel: placement.nodeFunnel,
-          missing: hasCluster || placement.cluster == null ? "No member that answers has this decision." : "No cluster has taken it, so no lead has chosen a node."
+          missing: hasCluster || placement.cluster == null ? "No member that answers has this decision." : "No cluster has taken it, so no leader has chosen a node."
         }
       )
     ] }),
@@ -5241,10 +5285,10 @@ function Events({ tab }) {
 var CAUSES = {
   RolloutStopped: { tone: "failed", list: "apps", state: "failed" },
   RunFailed: { tone: "failed", list: "apps", state: "failed" },
-  AppsAwaitData: { tone: "warning", list: "apps", state: "short" },
+  AppsAwaitData: { tone: "warning", list: "apps", state: "degraded" },
   RolledBack: { tone: "warning" },
-  AppsShort: { tone: "warning", list: "apps", state: "short" },
-  AppsWaiting: { tone: "warning", list: "apps", state: "short" },
+  AppsShort: { tone: "warning", list: "apps", state: "degraded" },
+  AppsWaiting: { tone: "warning", list: "apps", state: "degraded" },
   ScalingImpaired: { tone: "warning" },
   ServicesUnreachable: { tone: "warning" },
   ChannelsForbidden: { tone: "failed" },
@@ -5276,7 +5320,7 @@ function Entry({ entry }) {
   const { tone, list, state } = CAUSES[entry.cause] ?? { tone: "warning" };
   const names = entry.subjects.map((subject) => ({ name: subjectName(subject), href: subjectLink(subject) })).filter(({ href }) => href !== void 0);
   if (entry.count > entry.subjects.length && list !== void 0) {
-    names.push({ name: `all ${whole(entry.count)}`, href: link([list], { state }) });
+    names.push({ name: `all ${whole(entry.count)}`, href: link([list], { state: entry.reason ?? state }) });
   }
   const [headline = "", ...details] = entry.message.split(": ");
   const only = entry.count === 1 ? names[0]?.href : void 0;
@@ -5338,9 +5382,9 @@ function Tiles({ counts }) {
         href: link(["clusters"]),
         total: counts.clusters,
         shares: [
-          share("clusters", counts.clustersWell, "well", "well"),
+          share("clusters", counts.clustersWell, "well", "healthy"),
           share("clusters", counts.clustersDegraded, "warning", "degraded"),
-          share("clusters", counts.clustersSilent, "silent", "silent"),
+          share("clusters", counts.clustersSilent, "silent", "unreachable"),
           share("clusters", counts.clustersUnknown, "unknown", "unknown")
         ]
       }
@@ -5353,7 +5397,7 @@ function Tiles({ counts }) {
         total: counts.nodes,
         shares: [
           share("nodes", counts.nodesReady, "well", "ready"),
-          share("nodes", counts.nodes - counts.nodesReady, "warning", "not ready or silent", "down")
+          share("nodes", counts.nodes - counts.nodesReady, "warning", "not ready or unreachable", "down")
         ]
       }
     ),
@@ -5364,9 +5408,9 @@ function Tiles({ counts }) {
         href: link(["apps"]),
         total: counts.apps,
         shares: [
-          share("apps", counts.appsWell, "well", "well"),
-          share("apps", counts.appsChanging, "changing", "changing"),
-          share("apps", counts.appsShort, "warning", "short"),
+          share("apps", counts.appsWell, "well", "healthy"),
+          share("apps", counts.appsChanging, "changing", "progressing"),
+          share("apps", counts.appsShort, "warning", "degraded"),
           share("apps", counts.appsFailed, "failed", "failed"),
           share("apps", counts.appsUnknown, "unknown", "unknown")
         ]
@@ -5395,9 +5439,9 @@ function verdict({ counts, attention }) {
   if (counts.clustersUnknown + counts.appsUnknown > 0)
     return { title: `Part of the fleet ${is} unknown`, tone: "unknown" };
   if (counts.clustersWell < counts.clusters || counts.appsWell < counts.apps) {
-    return { title: `The fleet ${is} changing`, tone: "changing" };
+    return { title: `Changes ${isPast ? "were" : "are"} in progress`, tone: "changing" };
   }
-  return { title: `All ${is} well`, tone: "well" };
+  return { title: `The fleet ${is} healthy`, tone: "well" };
 }
 function FirstSteps({ counts }) {
   if (counts.apps > 0 || moment.value !== void 0) return null;
@@ -5643,7 +5687,7 @@ function Learning() {
     /* @__PURE__ */ a4(
       Panel,
       {
-        title: "Use over the week",
+        title: "Usage over the week",
         tools: options.length > 1 && /* @__PURE__ */ a4(Choice, { label: "Namespace", parameter: "namespace", options }),
         children: /* @__PURE__ */ a4(Loaded, { resource: services, children: (data) => /* @__PURE__ */ a4($, { children: [
           /* @__PURE__ */ a4(Services2, { services: data.items }),
@@ -5803,7 +5847,7 @@ function NodeBars({ cluster }) {
   const byNode = groupBy(copies, ({ node }) => node);
   const apps = shadedApps(copies);
   const room = (resource) => (node) => /* @__PURE__ */ a4(Room, { node, copies: byNode.get(node.name) ?? [], apps, resource });
-  return /* @__PURE__ */ a4(Panel, { title: "Nodes", note: "Each piece of a bar is the room that a replica has.", children: /* @__PURE__ */ a4(Loaded, { resource: nodes, children: ({ items }) => /* @__PURE__ */ a4($, { children: [
+  return /* @__PURE__ */ a4(Panel, { title: "Nodes", note: "Each piece of a bar is one replica's reservation.", children: /* @__PURE__ */ a4(Loaded, { resource: nodes, children: ({ items }) => /* @__PURE__ */ a4($, { children: [
     /* @__PURE__ */ a4(
       Table,
       {
@@ -5817,7 +5861,7 @@ function NodeBars({ cluster }) {
             cell: ({ name, lead }) => /* @__PURE__ */ a4($, { children: [
               /* @__PURE__ */ a4("a", { href: nodeLink(cluster, name), children: name }),
               " ",
-              lead && /* @__PURE__ */ a4("span", { class: "chip", children: "lead" })
+              lead && /* @__PURE__ */ a4("span", { class: "chip", children: "leader" })
             ] })
           },
           { title: "State", cell: (node) => /* @__PURE__ */ a4(NodeState, { node }) },
@@ -5852,7 +5896,7 @@ function Voters({ cluster }) {
   return /* @__PURE__ */ a4("span", { class: "chips", children: cluster.electorate.voters.map(({ node, answers, witness }) => /* @__PURE__ */ a4("a", { class: "chip", href: nodeLink(cluster.name, node), children: /* @__PURE__ */ a4(Status, { tone: answers ? "well" : "silent", children: [
     node,
     witness && ", witness",
-    !answers && ", silent"
+    !answers && ", unreachable"
   ] }) }, node)) });
 }
 function About({ cluster }) {
@@ -5862,7 +5906,7 @@ function About({ cluster }) {
   return /* @__PURE__ */ a4($, { children: [
     /* @__PURE__ */ a4(Conditions, { conditions: cluster.conditions }),
     /* @__PURE__ */ a4(Facts, { children: [
-      /* @__PURE__ */ a4(Fact, { name: hasLead ? "Lead" : "Last lead", children: lead == null ? /* @__PURE__ */ a4(Absent, {}) : /* @__PURE__ */ a4("a", { href: nodeLink(cluster.name, lead), children: lead }) }),
+      /* @__PURE__ */ a4(Fact, { name: hasLead ? "Leader" : "Last leader", children: lead == null ? /* @__PURE__ */ a4(Absent, {}) : /* @__PURE__ */ a4("a", { href: nodeLink(cluster.name, lead), children: lead }) }),
       /* @__PURE__ */ a4(Fact, { name: "Voters", children: /* @__PURE__ */ a4(Voters, { cluster }) }),
       /* @__PURE__ */ a4(Fact, { name: "Free CPU", children: hasLead ? `${cores(free.cpu)} of ${cores(capacity.cpu)}` : /* @__PURE__ */ a4(Absent, {}) }),
       /* @__PURE__ */ a4(Fact, { name: "Free memory", children: hasLead ? `${bytes(free.memory)} of ${bytes(capacity.memory)}` : /* @__PURE__ */ a4(Absent, {}) }),
@@ -5925,7 +5969,7 @@ function Past({ name, at }) {
           cell: ({ status }) => /* @__PURE__ */ a4(Status, { tone: NODE_TONE[status], children: nodeState(status) })
         },
         { title: "Since", cell: ({ since }) => /* @__PURE__ */ a4(Since, { at: since }) },
-        { title: "Role", cell: ({ lead }) => lead ? "lead" : "node" }
+        { title: "Role", cell: ({ lead }) => lead ? "leader" : "node" }
       ]
     }
   ) }) });
@@ -6039,7 +6083,7 @@ function Details({ node }) {
       node.status !== "Ready" && ready && /* @__PURE__ */ a4(Prose, { text: `: ${ready.message}` }),
       ".",
       " ",
-      node.lead && "It leads its cluster. ",
+      node.lead && "It is its cluster's leader. ",
       maintenanceOf(node) === "draining" && node.replicas === 0 && "The drain has emptied it."
     ] }),
     /* @__PURE__ */ a4(Conditions, { conditions: node.conditions }),
@@ -6069,7 +6113,7 @@ function Past2({ cluster, name, at }) {
     " ",
     /* @__PURE__ */ a4(Since, { at: node.since }),
     ". ",
-    node.lead && "It led its cluster."
+    node.lead && "It was its cluster's leader."
   ] }) }) });
 }
 function Node({ cluster, name }) {
@@ -6320,7 +6364,7 @@ function Sources() {
   const sources = useResource(api("/sources", listed), RENEWAL);
   const clusters = summary.value?.clusters.map(({ name }) => name) ?? [];
   return /* @__PURE__ */ a4($, { children: [
-    /* @__PURE__ */ a4(Heading, { title: "Sources", children: "Work runs where its devices and streams are, and follows them when they move or fall silent." }),
+    /* @__PURE__ */ a4(Heading, { title: "Sources", children: "Work runs where its devices and streams are, and follows them when they move or stop sending." }),
     /* @__PURE__ */ a4(PresentOnly, { what: "sources" }),
     /* @__PURE__ */ a4(
       Panel,

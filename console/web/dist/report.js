@@ -1429,12 +1429,12 @@ function RunTable({ runs }) {
         empty: "No run came before it.",
         columns: [
           { title: "Seed", cell: ({ seed }) => seed },
-          { title: "Promises", cell: () => /* @__PURE__ */ a3(Status, { tone: "well", children: "held" }) },
+          { title: "Invariants", cell: () => /* @__PURE__ */ a3(Status, { tone: "well", children: "held" }) },
           { title: "Settled after", kind: "plot", cell: settled },
           { title: "Length", kind: "number", rank: "minor", cell: ({ simulatedS }) => seconds(simulatedS) },
           { title: "Kills", kind: "number", cell: ({ crashes }) => whole(crashes) },
           {
-            title: "New leads",
+            title: "New leaders",
             kind: "number",
             rank: "minor",
             cell: ({ successions }) => whole(successions)
@@ -1558,7 +1558,7 @@ var MAIN_CURVES = [
     isTall: true
   },
   {
-    name: "Clusters led",
+    name: "Clusters with a leader",
     amount: ({ led }) => led,
     full: (_5, run) => run.clusters,
     text: ({ led }, run) => `${whole(led)} of ${whole(run.clusters)}`
@@ -1673,8 +1673,8 @@ function Leads({ run, tenures }) {
 }
 function leadAt({ tenures }, atS) {
   const lead = tenures.findLast(({ fromS }) => fromS <= atS)?.lead;
-  if (lead == null) return "no lead";
-  return `${lead.node}, ${lead.isBraked ? "braked" : `term ${lead.term}`}`;
+  if (lead == null) return "no leader";
+  return `${lead.node}, ${lead.isBraked ? "circuit breaker open" : `term ${lead.term}`}`;
 }
 function FleetLanes({ run }) {
   const ofFleet = run.incidents.filter(({ isFleetWide }) => isFleetWide);
@@ -1703,9 +1703,9 @@ var READOUT_MAX = 6;
 var has = (harm) => (run) => run.incidents.some((incident) => incident.harm === harm);
 var hasBrake = (run) => run.lanes.some(({ tenures }) => tenures.some(({ lead }) => lead?.isBraked));
 var LEGEND = [
-  { key: "led elected", name: "lead, from its election" },
-  { key: "vacant", name: "no lead" },
-  { key: "braked", name: "lead with its brake on", occursIn: hasBrake },
+  { key: "led elected", name: "leader, from its election" },
+  { key: "vacant", name: "no leader" },
+  { key: "braked", name: "leader with an open circuit breaker", occursIn: hasBrake },
   { key: "down", name: "killed or off", occursIn: has("down") },
   { key: "cut", name: "cut off", occursIn: has("cut") },
   { key: "impaired", name: "slow, lossy or wrong", occursIn: has("impaired") },
@@ -1774,7 +1774,7 @@ function Omissions({ run }) {
     run.incidentsLeftOut > 0 && `Left out: the first ${whole(run.incidentsLeftOut)} of the faults and orders. `,
     outlasts && "Outages can outlast the time for new faults: machines take a moment to start, and a rolling restart goes on to its last node. ",
     waits && "The replicas that are missing at the end may rightly wait, for example for a node that fits. ",
-    "Leads and plots are sampled every ",
+    "Leaders and plots are sampled every ",
     short(run.intervalS),
     " s. The figures beside them are those of the cursor, or of the end."
   ] });
@@ -1862,15 +1862,15 @@ function TimeLine({ run }) {
 function verdict({ run, range }) {
   const broken = brokenInvariant(run);
   if (broken !== void 0) {
-    const what = run.kpis.some(({ standing }) => standing === "broken") ? "missed a limit" : "broke a promise";
+    const what = run.kpis.some(({ standing }) => standing === "broken") ? "missed a limit" : "violated an invariant";
     return { title: `Seed ${run.seed} ${what} after ${seconds(run.endS)}`, tone: "failed" };
   }
   if (range != null) {
-    const title2 = `Every promise held in ${counted(range.seeds, "run")}`;
+    const title2 = `Every invariant held in ${counted(range.seeds, "run")}`;
     const isPartial = (range.totals?.missing.length ?? 0) > 0;
     return isPartial ? { title: `${title2}, but not all was tried`, tone: "warning" } : { title: title2, tone: "well" };
   }
-  const title = run.faults > 0 ? `Every promise held through ${counted(run.faults, "fault")}` : "Every promise held";
+  const title = run.faults > 0 ? `Every invariant held through ${counted(run.faults, "fault")}` : "Every invariant held";
   return { title, tone: "well" };
 }
 function fleetOf({ hubs, clusters, nodesPerCluster }) {

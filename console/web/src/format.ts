@@ -87,9 +87,17 @@ export function fullTime(at: number): string {
   return isDate(at) ? FULL_TIME.format(at) : UNKNOWN;
 }
 
-/** Turns a name such as `NotReady` into «not ready». */
+/** Labels for the released JSON values that differ from the terms users know. */
+const LABELS = new Map([
+  ["Well", "healthy"],
+  ["Changing", "progressing"],
+  ["Short", "degraded"],
+  ["Silent", "unreachable"],
+]);
+
+/** Returns the label of a JSON value: "not ready" for `NotReady`. */
 export function words(name: string): string {
-  return name.replace(/([a-z])([A-Z])/g, "$1 $2").toLowerCase();
+  return LABELS.get(name) ?? name.replace(/([a-z])([A-Z])/g, "$1 $2").toLowerCase();
 }
 
 export function capitalised(text: string): string {

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_actors::acm::answers::ASKING_FOR_BIDS;
 use codeco_fabric::supervision::TaskGroup;
 use codeco_protocol::api::{EventView, REPLICAS_PER_APP_MAX, ReplicaPhase, ReplicaView};
 use k8s_openapi::api::core::v1::ObjectReference;
@@ -153,11 +152,9 @@ pub(super) fn events_since(
     if let Some(more) = new_placements.len().checked_sub(REPLICA_EVENTS_MAX).filter(|more| *more > 0) {
         events.push(scheduled(format!("Successfully assigned {more} more replicas: see status.placements")));
     }
-    // A pending replica's message gives the obstacle, unless it only says that bids are being collected.
     let is_unschedulable = |replica: &&ReplicaView| {
         replica.phase == ReplicaPhase::Pending
-            && !replica.message.is_empty()
-            && replica.message != ASKING_FOR_BIDS
+            && replica.reason.is_some_and(|reason| reason.health().is_some())
     };
     if let Some(first) = replicas.iter().find(is_unschedulable) {
         let reason = "FailedScheduling".to_owned();

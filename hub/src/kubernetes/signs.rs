@@ -2,31 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use codeco_actors::acm::answers::NODE_NOT_HEARD;
-use codeco_protocol::api::{AppView, EventView, ReplicaPhase, ReplicaView};
+use codeco_protocol::api::{AppView, EventView, ReplicaPhase, ReplicaView, StatusReason};
 use codeco_protocol::ids::ClusterName;
-use codeco_protocol::image_pulls::ImageFailure;
 
 /// Number of restarts from which a copy counts as failing. Fewer are usual while it waits for another service.
 pub(super) const RESTARTS_FAILING: u32 = 3;
-/// The kubelet's reasons for a container that it cannot start (pkg/kubelet/images/types.go,
-/// pkg/kubelet/kuberuntime/kuberuntime_container.go, pkg/kubelet/events/event.go). Agents pass them on in messages. A
-/// failing probe is not among them: that is also how a slow start looks.
-const KUBELET_FAILURES: [&str; 8] = [
-    "ErrImagePull",
-    "ImagePullBackOff",
-    "ErrImageNeverPull",
-    "InvalidImageName",
-    "CreateContainerConfigError",
-    "CreateContainerError",
-    "RunContainerError",
-    "FailedMount",
-];
 
 /// Returns `true` unless the replica's own node says that it is ready, or it has ended.
 pub(super) fn rests_on_hearsay(replica: &ReplicaView) -> bool {
     let has_ended = matches!(replica.phase, ReplicaPhase::Finished | ReplicaPhase::Failed);
-    !has_ended && (!replica.ready || replica.message.ends_with(NODE_NOT_HEARD))
+    !has_ended && (!replica.ready || replica.reason == Some(StatusReason::ReportedByLeader))
 }
 
 /// Returns `true` if the replica may well run: its node or its cluster is not heard.
@@ -40,7 +25,7 @@ pub(super) fn is_unheard(replica: &ReplicaView, unheard: &BTreeSet<ClusterName>)
 
 /// Returns `true` if the copy's node says that it is starting.
 pub(super) fn is_starting(replica: &ReplicaView) -> bool {
-    replica.phase == ReplicaPhase::Starting && !replica.message.ends_with(NODE_NOT_HEARD)
+    replica.phase == ReplicaPhase::Starting && replica.reason != Some(StatusReason::ReportedByLeader)
 }
 
 /// Returns `true` for a copy whose start fails, unless it waits for its wave to replace it. `restarts` includes
@@ -52,9 +37,9 @@ pub(super) fn is_failing(app: &AppView, replica: &ReplicaView, restarts: u32) ->
         .any(|it| it.service == replica.service && replica.generation < Some(it.generation));
     // A job has its own limit on retries.
     let keeps_ending = restarts >= RESTARTS_FAILING && app.job_kind(&replica.service).is_none();
-    let cannot_start = KUBELET_FAILURES.iter().any(|reason| replica.message.contains(reason));
+    let cannot_start = replica.reason == Some(StatusReason::CannotStart);
     // An outdated copy that runs on names the failure of its successor's image.
-    let lacks_image = ImageFailure::named_in(&replica.message).is_some();
+    let lacks_image = replica.reason == Some(StatusReason::ImageUnavailable);
     (is_starting(replica) && !is_outdated && (keeps_ending || cannot_start || lacks_image))
         || (replica.ready && lacks_image)
 }

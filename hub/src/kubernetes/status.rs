@@ -8,8 +8,7 @@
 use std::collections::BTreeSet;
 
 use codeco_protocol::api::{
-    AppPhase, AppView, ConditionStatus, EnergyView, ReplicaPhase, ReplicaView, SCALING_ACTIVE,
-    SOURCES_AVAILABLE, StatusCondition,
+    AppView, ConditionStatus, EnergyView, ReplicaView, SCALING_ACTIVE, SOURCES_AVAILABLE, StatusCondition,
 };
 use codeco_protocol::services::SERVICES_REACHABLE;
 use schemars::JsonSchema;
@@ -24,6 +23,7 @@ const PLACEMENTS_MAX: usize = 256;
 // The types of conditions.
 const ACCEPTED: &str = "Accepted";
 const READY: &str = "Ready";
+const HEALTHY: &str = "Healthy";
 const RECONCILING: &str = "Reconciling";
 pub(super) const STALLED: &str = "Stalled";
 pub(super) const COMPLETE: &str = "Complete";
@@ -71,7 +71,7 @@ pub struct AppStatus {
     /// Carbon dioxide equivalents of that energy, such as `1.10 g`. Absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub carbon: Option<String>,
-    /// `Accepted` and `Ready`, and those of `Reconciling`, `Stalled`, `Complete`, `Failed`, `RolledBack` and `Bypassed`
+    /// `Accepted`, `Ready` and `Healthy`, and those of `Reconciling`, `Stalled`, `Complete`, `Failed`, `RolledBack` and `Bypassed`
     /// that hold. An application with needs also has `SourcesAvailable`.
     #[serde(default)]
     pub conditions: Vec<StatusCondition>,
@@ -191,15 +191,33 @@ impl AppStatus {
         self.repeat_condition(app, SOURCES_AVAILABLE);
         self.repeat_condition(app, SCALING_ACTIVE);
         self.repeat_condition(app, SERVICES_REACHABLE);
-        // The failed run of a scheduled job holds up no change, as with a CronJob, but it deserves a warning.
-        let failed_run = replicas.iter().find(|replica| replica.phase == ReplicaPhase::Failed);
-        if let Some(run) =
-            failed_run.filter(|_| self.status == AppHealth::OK && app.phase != AppPhase::Running)
-        {
-            self.status = AppHealth::Warning;
-            self.error_msg = format!("{} replicas are ready; {}", self.ready, run.clause());
-        }
+        self.add_health(app);
         self
+    }
+
+    /// Adds the fleet's assessment. A problem such as the failed run of a scheduled job holds up no change, as with a
+    /// `CronJob`, but it deserves a warning.
+    fn add_health(&mut self, app: &AppView) {
+        use codeco_protocol::api::AppHealth as Health;
+        let Some((health, other)) = app.health.zip(self.conditions.first().cloned()) else { return };
+        let status = match health {
+            Health::Well => ConditionStatus::True,
+            Health::Changing | Health::Short | Health::Failed => ConditionStatus::False,
+            Health::Unknown => ConditionStatus::Unknown,
+        };
+        let message = app.problems.first().map(ToString::to_string).unwrap_or_default();
+        if self.status == AppHealth::OK && health != Health::Well && !message.is_empty() {
+            self.status = AppHealth::Warning;
+            self.error_msg.clone_from(&message);
+        }
+        let reason = health.label().to_owned();
+        self.conditions.push(StatusCondition {
+            kind: HEALTHY.to_owned(),
+            status: format!("{status:?}"),
+            reason,
+            message,
+            ..other
+        });
     }
 
     /// Repeats a condition of the application. One that is false leaves it ready, but deserves a warning.

@@ -7,13 +7,10 @@ mod lease;
 pub(crate) mod supervisor;
 mod types;
 
+pub(crate) use codeco_protocol::compat::sentences::DEADLINE_EXCEEDED;
 pub use error::{LogsError, ResizeError, StartError, StopError, Unavailable};
 pub(crate) use lease::Lease;
 pub use types::{Exit, KillCause, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
 
 /// Maximum number of replicas in a runtime, including ended ones.
 pub const REPLICA_COUNT_MAX: usize = 1_024;
-/// The message with which every runtime reports that a job has failed by its deadline. The failure has no field for
-/// its kind, because guards and agents of different versions exchange it.
-pub(crate) const DEADLINE_EXCEEDED: &str =
-    "it has not ended within its activeDeadlineSeconds, and was stopped";

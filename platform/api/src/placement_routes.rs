@@ -9,7 +9,7 @@ use crate::reasons::{Place, PlacementView, WhatIfQuery, WhatIfView, WhyNotQuery,
 use crate::reply::Reply;
 
 impl RequestQuery for WhyNotQuery {
-    const HINT: &str = "cluster and node are understood";
+    const HINT: &str = "cluster, node and elsewhere are understood";
 }
 
 impl RequestQuery for WhatIfQuery {
@@ -39,6 +39,9 @@ pub(crate) async fn why_not(call: &Call, replica: ReplicaName, query: WhyNotQuer
     let own_cluster = choices.replica.cluster.clone().filter(|_| query.node.is_some());
     let cluster = query.cluster.or(own_cluster).ok_or_else(|| ApiError::invalid("cluster is missing"))?;
     let place = Place { cluster, node: query.node };
+    if query.elsewhere == Some(true) {
+        return Ok(call.fleet().survey(replica, None).await?.elsewhere(&place));
+    }
     let survey = if choices.needs_survey(&place) {
         Some(call.fleet().survey(replica, Some(place.clone())).await?)
     } else {

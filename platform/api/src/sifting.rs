@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use codeco_protocol::api::{AppView, ClusterView, EventView, List, NodeView, ReplicaView, SourceView};
 use futures::future::BoxFuture;
 
-use crate::feed::{NodeStates, Search, state_named};
+use crate::feed::{AppStates, NodeStates, ReplicaStates, Search, state_named};
 use crate::fleet::Filter;
 use crate::reply::Reply;
 use crate::scan::Scan;
@@ -32,8 +32,8 @@ fn with_labels(name: String, labels: &std::collections::BTreeMap<String, String>
 
 impl Siftable for AppView {
     fn with_state(word: &str) -> Reply<IsWanted<Self>> {
-        let phase: codeco_protocol::api::AppPhase = state_named(word)?;
-        Ok(Box::new(move |app| app.phase == phase))
+        let states = AppStates::named(word)?;
+        Ok(Box::new(move |app| states.include(app)))
     }
 
     fn text(&self) -> String {
@@ -43,8 +43,8 @@ impl Siftable for AppView {
 
 impl Siftable for ReplicaView {
     fn with_state(word: &str) -> Reply<IsWanted<Self>> {
-        let phase: codeco_protocol::api::ReplicaPhase = state_named(word)?;
-        Ok(Box::new(move |replica| replica.phase == phase))
+        let states = ReplicaStates::named(word)?;
+        Ok(Box::new(move |replica| states.include(replica)))
     }
 
     fn text(&self) -> String {

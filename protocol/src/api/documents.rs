@@ -45,7 +45,15 @@ impl Documents {
     /// # Errors
     /// As [`super::load_manifests`]. No error quotes a value of a Secret.
     pub fn load(file_name: &str, text: &str) -> Result<Self, Vec<ManifestError>> {
-        load(file_name, text, OtherKinds::Taken)
+        Self::load_in(None, file_name, text)
+    }
+
+    /// Like [`Self::load`], but puts the documents that name no namespace into `namespace`.
+    ///
+    /// # Errors
+    /// As [`Self::load`].
+    pub fn load_in(namespace: Option<&str>, file_name: &str, text: &str) -> Result<Self, Vec<ManifestError>> {
+        load(file_name, text, OtherKinds::Taken, namespace)
     }
 
     /// Returns all objects that are no applications.

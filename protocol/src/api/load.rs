@@ -45,7 +45,7 @@ pub(super) enum OtherKinds {
 /// # Errors
 /// Returns all errors found, in file order. If any document is invalid, no application is returned.
 pub fn load_manifests(file_name: &str, text: &str) -> Result<Vec<CodecoApp>, Vec<ManifestError>> {
-    load(file_name, text, OtherKinds::Refused).map(|documents| documents.apps)
+    load(file_name, text, OtherKinds::Refused, None).map(|documents| documents.apps)
 }
 
 /// Reads the objects of Kubernetes in a file, whatever their kind.
@@ -53,7 +53,7 @@ pub fn load_manifests(file_name: &str, text: &str) -> Result<Vec<CodecoApp>, Vec
 /// # Errors
 /// As [`load_manifests`], for the file's syntax and for documents without a kind or a name.
 pub fn load_objects(file_name: &str, text: &str) -> Result<Vec<Value>, Vec<ManifestError>> {
-    read_file(file_name, text, OtherKinds::Unread).map(|file| file.unread)
+    read_file(file_name, text, OtherKinds::Unread, None).map(|file| file.unread)
 }
 
 /// Returns `true` if a file has nothing but comments and markers.
@@ -66,8 +66,9 @@ pub(super) fn load(
     file_name: &str,
     text: &str,
     other_kinds: OtherKinds,
+    namespace: Option<&str>,
 ) -> Result<Documents, Vec<ManifestError>> {
-    read_file(file_name, text, other_kinds).map(|file| Documents {
+    read_file(file_name, text, other_kinds, namespace).map(|file| Documents {
         apps: file.apps,
         classes: file.classes,
         given: file.given,
@@ -78,6 +79,7 @@ fn read_file<'a>(
     file_name: &'a str,
     text: &str,
     other_kinds: OtherKinds,
+    namespace: Option<&'a str>,
 ) -> Result<File<'a>, Vec<ManifestError>> {
     let text = &without_marks(text);
     let file_error = |found: String, expected: String| ManifestError {
@@ -106,6 +108,7 @@ fn read_file<'a>(
         documents: 0,
         weight: 0.0,
         other_kinds,
+        namespace,
         apps: Vec::new(),
         classes: Vec::new(),
         given: Vec::new(),
@@ -168,6 +171,26 @@ fn fill_item_types(list: &mut Value) {
     }
 }
 
+/// Gives `namespace` to a document, or to the items of a list, that name none. Source classes have no namespace.
+fn fill_namespace(document: &mut Value, namespace: &str) {
+    let fill = |object: &mut Value| {
+        let is_namespaced = !is_class(object);
+        if let Some(Value::Object(metadata)) = object.get_mut("metadata")
+            && is_namespaced
+            && metadata.get("namespace").is_none_or(|named| named.is_null() || named == "")
+        {
+            metadata.insert("namespace".to_owned(), namespace.into());
+        }
+    };
+    match document {
+        Value::Array(items) => items.iter_mut().for_each(fill),
+        _ => match document.get_mut("items") {
+            Some(Value::Array(items)) => items.iter_mut().for_each(fill),
+            _ => fill(document),
+        },
+    }
+}
+
 struct File<'a> {
     name: &'a str,
     is_json: bool,
@@ -176,6 +199,8 @@ struct File<'a> {
     /// Total size of the documents, in multiples of the maximum document size.
     weight: f64,
     other_kinds: OtherKinds,
+    /// The namespace of the documents that name none, if it is not the default one.
+    namespace: Option<&'a str>,
     apps: Vec<CodecoApp>,
     classes: Vec<ClassDocument>,
     given: Vec<Located>,
@@ -201,6 +226,9 @@ impl File<'_> {
         };
         self.weight += weight;
         fill_item_types(&mut tree);
+        if let Some(namespace) = self.namespace {
+            fill_namespace(&mut tree, namespace);
+        }
         for node in Node::root(&tree, &report).documents(FILE_DOCUMENTS_MAX) {
             if self.other_kinds == OtherKinds::Unread {
                 self.keep_unread(&node, &report);

@@ -10,4 +10,5 @@
 mod api_tokens;
 mod facts;
 mod refusals;
+pub mod sentences;
 pub mod workload;

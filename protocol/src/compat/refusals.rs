@@ -10,6 +10,7 @@ use crate::messages::{Refusal, Rejection};
 
 const NAME_TAKEN: &str = "this name is taken: ";
 const HELD_HERE: &str = "it has a mandate for this replica";
+const SERVICE_NAME_TAKEN: &str = "the Service ";
 const NO_VOLUME: &str = "no volume: ";
 /// 0.2.0 does not recognise this one, and only shows it.
 const NO_OBJECT: &str = "an object is missing: ";
@@ -18,6 +19,7 @@ impl Encode for Refusal {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
         match self {
             Self::NameTaken(holder) => format!("{NAME_TAKEN}{holder}").encode(encoder),
+            Self::ServiceNameTaken(conflict) => format!("{SERVICE_NAME_TAKEN}{conflict}").encode(encoder),
             Self::HeldHere => HELD_HERE.encode(encoder),
             Self::Other(reason) => reason.encode(encoder),
         }
@@ -27,6 +29,9 @@ impl Encode for Refusal {
 impl<Context> Decode<Context> for Refusal {
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
         let sentence = String::decode(decoder)?;
+        if let Some(conflict) = sentence.strip_prefix(SERVICE_NAME_TAKEN) {
+            return Ok(Self::ServiceNameTaken(conflict.to_owned()));
+        }
         Ok(match sentence.strip_prefix(NAME_TAKEN) {
             Some(holder) => Self::NameTaken(holder.to_owned()),
             None if sentence == HELD_HERE => Self::HeldHere,
@@ -79,6 +84,7 @@ mod tests {
         let name_taken = Refusal::NameTaken("cluster a has it".into());
         assert_travels_as(&name_taken, "this name is taken: cluster a has it");
         assert_travels_as(&Refusal::HeldHere, "it has a mandate for this replica");
+        assert_travels_as(&Refusal::ServiceNameTaken("db is taken".into()), "the Service db is taken");
         assert_travels_as(&Refusal::Other("full".into()), "full");
         assert_travels_as(&Rejection::NoVolume("it is elsewhere".into()), "no volume: it is elsewhere");
         assert_travels_as(&Rejection::NoObject("Secret/db".into()), "an object is missing: Secret/db");

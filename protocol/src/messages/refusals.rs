@@ -10,6 +10,8 @@ pub enum Refusal {
     /// The bidder already holds the replica's mandate. This goes in a second `BidLine` for the replica,
     /// because homes of 0.1.0 read only the first.
     HeldHere,
+    /// Another application has a Service of a name that the replica needs. The text begins with that name.
+    ServiceNameTaken(String),
     /// A reason that is only shown to users.
     Other(String),
 }
@@ -30,6 +32,7 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NameTaken(holder) => write!(f, "this name is taken: {holder}"),
+            Self::ServiceNameTaken(conflict) => write!(f, "the Service {conflict}"),
             Self::HeldHere => f.write_str("it has a mandate for this replica"),
             Self::Other(reason) => f.write_str(reason),
         }

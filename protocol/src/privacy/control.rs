@@ -120,7 +120,7 @@ impl ControlMessage {
 
 fn reduce_refusal(refusal: &mut Refusal) {
     match refusal {
-        Refusal::Other(text) => *text = without_figures(text),
+        Refusal::Other(text) | Refusal::ServiceNameTaken(text) => *text = without_figures(text),
         Refusal::NameTaken(_) | Refusal::HeldHere => {}
     }
 }

@@ -20,6 +20,7 @@ waiting = selectors.DefaultSelector()
 for each in (listener, datagrams):
     waiting.register(each, selectors.EVENT_READ)
 requests, tokens, filled_at = 0, 0.0, 0.0
+print("listening", flush=True)
 
 
 def metrics():

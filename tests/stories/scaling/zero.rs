@@ -93,6 +93,7 @@ fn only_real_senders_wake_a_service_also_from_another_cluster_without_a_hub() {
 
     assert!(near.call_and_watch("tcp", || stays_ready(&site)).starts_with("HTTP/1.1 200"));
     site.settles_at(0);
+    site.stage.await_output(&["logs", "shop/web"], "listening");
     site.kill_hub(0);
     assert_eq!(far.call("udp"), "GET / HTTP/1.1\r\n\r\n");
     site.settles_at(0);

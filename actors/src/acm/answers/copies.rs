@@ -4,15 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_fabric::peers::SharedState;
 use codeco_membership::{Liveness, View};
-use codeco_protocol::api::{EnergyView, NodeStatus, UsedEnergy};
+use codeco_protocol::api::{EnergyView, NodeStatus, SourceStatus, UsedEnergy};
 use codeco_protocol::carbon::Consumption;
+use codeco_protocol::compat::sentences::tracking_failure;
 use codeco_protocol::gossip::{APPS_METERED_MAX, EnergySource, ReplicaFact, SERVICES_ACCOUNTED_MAX};
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
 use codeco_protocol::messages::RunPhase;
 use codeco_protocol::units::{BootTime, MicroJoules};
 
 use super::node_views::liveness;
+use super::source_states::SourceStates;
 use super::survey::Survey;
+use super::views::AppSnapshot;
 use crate::acm::directory::{Directory, own_node_view};
 
 /// A copy of a replica, as its node reports it.
@@ -21,6 +24,8 @@ pub(super) struct Copy {
     pub(super) fact: ReplicaFact,
     /// Its sources, as `CLASS/ID`.
     pub(super) sources: Vec<String>,
+    /// Their states, if its home is another member.
+    pub(super) source_states: BTreeMap<String, SourceStatus>,
     pub(super) cluster: ClusterName,
     pub(super) node: Option<NodeName>,
     pub(super) liveness: Liveness,
@@ -67,6 +72,18 @@ pub(super) struct Copies {
 }
 
 impl Copies {
+    /// Returns the gossiped copies of `apps`, with the states of their sources where no home reports those.
+    pub(super) fn with_sources(shared_state: &SharedState, now: BootTime, apps: &[AppSnapshot]) -> Self {
+        let mut copies = Self::of(shared_state, now, &apps.iter().map(|snapshot| snapshot.uid).collect());
+        if apps.iter().any(AppSnapshot::lacks_source_reports) {
+            let states = SourceStates::read(shared_state);
+            for copy in copies.by_replica.values_mut().flatten() {
+                copy.source_states = states.of_all(&copy.cluster, &copy.sources);
+            }
+        }
+        copies
+    }
+
     pub(super) fn of(shared_state: &SharedState, now: BootTime, apps: &BTreeSet<AppUid>) -> Self {
         let mut copies: BTreeMap<ReplicaId, Vec<Copy>> = BTreeMap::new();
         let mut energy: BTreeMap<AppUid, BTreeMap<EnergySource, MicroJoules>> = BTreeMap::new();
@@ -101,6 +118,7 @@ impl Copies {
                     copies.entry(fact.replica.clone()).or_default().push(Copy {
                         fact: fact.clone(),
                         sources: source_names(view, &fact.replica),
+                        source_states: BTreeMap::new(),
                         cluster: cluster.clone(),
                         node: view.member().and_then(|member| NodeName::new(member.name.clone()).ok()),
                         liveness,
@@ -142,6 +160,7 @@ impl Copies {
                 self.by_replica.entry(fact.replica.clone()).or_default().push(Copy {
                     fact: fact.clone(),
                     sources: node.sources.get(&fact.replica.to_string()).cloned().unwrap_or_default(),
+                    source_states: node.source_states.clone(),
                     cluster: view.cluster.clone(),
                     node: Some(view.name.clone()),
                     liveness: if view.status == NodeStatus::Unknown {
@@ -181,13 +200,4 @@ impl Copies {
         });
         list
     }
-}
-
-/// Returns the reason in `not_ready` (a list separated by "; "), if any, that shows that the node's
-/// supervisor no longer restarts its ledger or workloads actor. The node's last report on its copies is then
-/// stale, however fresh its heartbeat.
-pub(in crate::acm) fn tracking_failure(not_ready: &str) -> Option<String> {
-    let suffixes = ["/ledger is given up on", "/workloads is given up on"];
-    let is_tracking_failure = |reason: &&str| suffixes.iter().any(|end| reason.ends_with(end));
-    not_ready.split("; ").find(is_tracking_failure).map(ToOwned::to_owned)
 }

@@ -6,7 +6,9 @@ use codeco_api::fleet::{ApiError, Filter};
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::peers::{InspectError, InspectRequest};
 use codeco_placement::home::App;
+use codeco_placement::home::Unplaced;
 use codeco_protocol::api::NodeView;
+use codeco_protocol::api::StatusReason;
 use codeco_protocol::gossip::AppFact;
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId};
 use futures::future::{BoxFuture, join_all};
@@ -19,6 +21,7 @@ use super::silence::failure_warning;
 use super::survey::{Survey, clusters_are};
 use super::views::AppSnapshot;
 use crate::acm::apps::{Window, ask_apps, owned_by};
+use crate::acm::changes::Origin;
 use crate::acm::directory::Directory;
 use crate::acm::passing::{ask_along, passes_within_cluster};
 
@@ -32,6 +35,16 @@ pub(super) type Answer = (MemberId, String, Result<Vec<(AppUid, App)>, String>);
 fn is_missing(filter: &Filter, answered: &BTreeSet<MemberId>, app: &App) -> bool {
     !answered.contains(&app.epoch.owner)
         && filter.includes_app(&app.spec.context.namespace, &app.spec.context.name)
+}
+
+/// Returns one warning for all applications that are shown from backups, each with the name of its standby.
+fn backup_warning(shown: &[(&App, &str)]) -> Option<String> {
+    let (app, standby) = shown.first()?;
+    let name = format!("{}/{}", app.spec.context.namespace, app.spec.context.name);
+    Some(match shown.len() {
+        1 => format!("the home of {name} is unreachable: showing the backup on {standby}"),
+        count => format!("the home of {count} apps, such as {name}, is unreachable: showing their backups"),
+    })
 }
 
 impl MemberFleet {
@@ -145,13 +158,7 @@ impl MemberFleet {
             match answer {
                 Ok(list) => {
                     for (uid, app) in list {
-                        let snapshot = AppSnapshot {
-                            uid,
-                            app,
-                            changes: Vec::new(),
-                            without_source: Default::default(),
-                            home: Some(name.clone()),
-                        };
+                        let snapshot = AppSnapshot::foreign(uid, app, name.clone(), Origin::OtherHome);
                         // A member lists the applications that it owns and its backups. Keep the newest
                         // backup of each.
                         if snapshot.app.epoch.owner == id {
@@ -179,11 +186,12 @@ impl MemberFleet {
             if !answered.contains(&owner) {
                 let home = self.member.shared_state.name_of(owner);
                 snapshot.home = Some(format!("{home} (copy at {keeper})"));
+                snapshot.origin = Origin::Backup;
                 // A backup lacks the reason of a wait, and nobody asks for bids now.
                 for replica in snapshot.app.replicas.values_mut().filter(|replica| replica.mandate.is_none())
                 {
-                    replica.waiting =
-                        Some("its home is unreachable, and the backup names no cluster for it".into());
+                    let message = "its home is unreachable, and the backup names no cluster for it";
+                    replica.waiting = Some(Unplaced::new(StatusReason::HomeUnreachable, message));
                 }
                 found.entry(uid).or_insert((snapshot, Some(keeper)));
             }
@@ -191,18 +199,8 @@ impl MemberFleet {
         // A full window ends with its last application; the next one covers the rest.
         let last = found.keys().nth(window.count.saturating_sub(1)).copied().unwrap_or(AppUid(u128::MAX));
         found.retain(|uid, _| *uid <= last);
-        let shown = found
-            .values()
-            .filter_map(|(snapshot, keeper)| Some((&snapshot.app.spec.context, keeper.as_ref()?)));
-        let mut warnings: Vec<String> = shown
-            .take(WARNED_APPS_MAX)
-            .map(|(context, keeper)| {
-                let (namespace, name) = (&context.namespace, &context.name);
-                format!(
-                    "the home of {namespace}/{name} is unreachable: showing the backup that {keeper} keeps"
-                )
-            })
-            .collect();
+        let shown = found.values().filter_map(|(snapshot, keeper)| Some((&snapshot.app, keeper.as_deref()?)));
+        let mut warnings = Vec::from_iter(backup_warning(&shown.collect::<Vec<_>>()));
         for (id, name, why) in unanswered {
             let facts: Vec<AppFact> = self.member.shared_state.with_views(|views| {
                 views.get(id).into_iter().flat_map(|view| view.apps().cloned()).collect()

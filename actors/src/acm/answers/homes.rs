@@ -11,6 +11,7 @@ use codeco_fabric::cores::shell::ask;
 use codeco_membership::Liveness;
 use codeco_placement::home::{Home, INQUIRY_MAX};
 use codeco_protocol::api::{ActorState, codes};
+use codeco_protocol::compat::sentences::HOME_API;
 use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace};
 
 use super::fleet::{MemberFleet, error, matches};
@@ -202,17 +203,33 @@ impl MemberFleet {
     }
 
     pub(super) fn other_home_error(&self, namespace: &Namespace, name: &AppName, home: MemberId) -> ApiError {
-        let view = self.member.shared_state.view(home);
-        let home_name = view.as_ref().map_or_else(|| format!("{home}, which is not heard"), display_name);
+        let shared_state = &self.member.shared_state;
+        let view = shared_state.view(home);
+        let home_name = view.as_ref().map_or_else(|| home.to_string(), display_name);
+        let cluster = view.as_ref().and_then(|view| view.identity.cluster().cloned());
+        // An agent has no connection to most members of other clusters, although they are reachable.
+        let is_reachable = match shared_state.liveness(home) {
+            Some(Liveness::Alive | Liveness::Suspect) => true,
+            _ => {
+                cluster.is_some()
+                    && !shared_state.own.is_hub()
+                    && cluster.as_ref() != shared_state.own.cluster()
+            }
+        };
         let api = view
             .and_then(|view| crate::acm::access::api_address(&view))
-            .map_or_else(String::new, |api| format!(", whose API is at https://{api}"));
-        let message =
-            format!("app {namespace}/{name} has its home at {home_name}{api}; nothing was changed here");
-        let next = format!(
-            "ask that member, with a context that names it: `codeco context import`; if it will not return: \
-             `codeco take-over app {name} -n {namespace}`"
+            .map_or_else(String::new, |api| format!("{HOME_API}https://{api}"));
+        let message = format!(
+            "app {namespace}/{name} can only be changed at its home, {home_name}{api}; nothing was changed"
         );
+        let next = match cluster {
+            _ if !is_reachable => format!(
+                "its home is unreachable: try again when it is back; only if it is gone for good, run \
+                 `codeco take-over app {name} -n {namespace}` at a hub"
+            ),
+            Some(cluster) => format!("run the command again with `--agent {cluster}`"),
+            None => "run the command again with that hub's context, and without --agent".to_owned(),
+        };
         error(409, codes::APP_ELSEWHERE, Some(format!("app/{name}")), message, &next)
     }
 

@@ -17,7 +17,7 @@ use super::intents::effective_intents;
 use super::reachability::Reachability;
 use super::replica_views::replica_views;
 use super::residency::residency_intents;
-use super::views::{AppSnapshot, app_view};
+use super::views::{AppSnapshot, add_labels, app_view};
 use crate::acm::apps::Window;
 use crate::acm::clusters::borders_of;
 use crate::acm::directory::Directory;
@@ -138,7 +138,7 @@ impl MemberFleet {
     pub(super) async fn copies_of(&self, apps: &[AppSnapshot]) -> Copies {
         let survey = self.survey().await;
         let uids = apps.iter().map(|snapshot| snapshot.uid).collect();
-        let mut copies = Copies::of(&self.member.shared_state, boot_now(), &uids);
+        let mut copies = Copies::with_sources(&self.member.shared_state, boot_now(), apps);
         copies.add_survey(&survey, &uids);
         let replicas = apps.iter().flat_map(|snapshot| snapshot.app.replicas.values());
         let clusters = replicas.filter_map(|replica| Some(&replica.mandate.as_ref()?.cluster));
@@ -155,7 +155,9 @@ impl MemberFleet {
         let scaler_news = self.scaler_news();
         let reachability = Reachability::read(&self.member.shared_state);
         let views = apps.iter().map(|snapshot| {
-            let mut view = app_view(snapshot, &replica_views(snapshot, &copies), &copies);
+            let rows = replica_views(snapshot, &copies);
+            let mut view = app_view(snapshot, &rows, &copies);
+            add_labels(&snapshot.app, &mut view);
             view.intents = effective_intents(&snapshot.app.spec.manifest_json);
             view.object = self.objects.of(view.namespace.as_str(), view.name.as_str());
             view.intents.extend(self.override_intents(&snapshot.app.spec));
@@ -169,6 +171,7 @@ impl MemberFleet {
             );
             view.conditions.extend(scaler_news.condition(&snapshot.app));
             reachability.apply_to(&mut view);
+            self.add_health(snapshot, &rows, &mut view);
             view.energy.last_day =
                 self.member.components.get::<LastDay>().of(view.namespace.as_str(), view.name.as_str());
             view

@@ -7,7 +7,8 @@ use codeco_fabric::clock::wall_now;
 use codeco_placement::home::{App, AppSpec, ServiceSpec, SourcesByCluster};
 use codeco_placement::sources::listings;
 use codeco_protocol::api::{
-    Condition, ConditionStatus, Each, NeedError, ReplicaView, ResolvedApp, SOURCES_AVAILABLE, codes,
+    Condition, ConditionStatus, Each, NeedError, ReplicaView, ResolvedApp, SOURCES_AVAILABLE, StatusReason,
+    codes,
 };
 use codeco_protocol::ids::ClusterName;
 use codeco_protocol::sources::{Need, SourceState};
@@ -80,15 +81,11 @@ pub(super) fn sources_condition(app: &App, rows: &[ReplicaView]) -> Option<Condi
     });
     let without_replica = without_replica.filter_map(|service| Some((service, required(service)?))).next();
     let (status, reason, message) = if let Some((row, why)) = lacking.first() {
-        let others = match lacking.len() - 1 {
-            0 => String::new(),
-            more => format!(", like {more} more,"),
+        let subject = match lacking.len() {
+            1 => format!("{}-{} has no source", row.service, row.index),
+            count => format!("{count} replicas have no source, such as {}-{}", row.service, row.index),
         };
-        (
-            ConditionStatus::False,
-            "SourceMissing",
-            format!("{}-{}{others} lacks a source: {why}", row.service, row.index),
-        )
+        (ConditionStatus::False, "SourceMissing", format!("{subject}: {why}"))
     } else if let Some(left_out) = app.left_out() {
         let message = format!("{} sources have no replica, because {}", left_out.count, left_out.limit);
         (ConditionStatus::False, "TooManySources", message)
@@ -103,6 +100,9 @@ pub(super) fn sources_condition(app: &App, rows: &[ReplicaView]) -> Option<Condi
         let message =
             format!("{}-{} has no place, and so no source yet: {}", row.service, row.index, row.message);
         (ConditionStatus::Unknown, "NotPlaced", message)
+    } else if let Some(row) = rows.iter().find(|row| row.reason == Some(StatusReason::SourceUnknown)) {
+        let message = format!("the state of the source of {}-{} is not known", row.service, row.index);
+        (ConditionStatus::Unknown, "SourceUnknown", message)
     } else {
         (ConditionStatus::True, "NoneMissing", "no replica is known to lack its source".to_owned())
     };

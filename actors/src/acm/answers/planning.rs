@@ -9,10 +9,9 @@ use codeco_fabric::evidence::decision_view;
 use codeco_fabric::peers::InspectRequest;
 use codeco_placement::home::{ApplyError, Binding, Home, Plan, PlanAction, PlanEntry};
 use codeco_placement::ledger::Maintenance;
-use codeco_placement::ranking::feasibility::names_full_link;
 use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{
-    CodecoApp, PlanView, PlannedAction, PlannedReplica, SiteView, codes, differences,
+    CodecoApp, PlanView, PlannedAction, PlannedReplica, SiteView, StatusReason, codes, differences,
 };
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
 
@@ -143,12 +142,11 @@ impl MemberFleet {
         let Ok(plan) = self.dry_run(app, Purpose::Check).await else { return Ok(Vec::new()) };
         let mut warnings = self.idle_warnings(app, &plan).await?;
         for replica in plan.replicas.iter().filter(|r| r.action == PlannedAction::Wait) {
-            // A cluster whose bid is late may well have a node.
-            let is_open = replica.reason.contains("did not bid in time");
+            let is_open = replica.obstacle == Some(StatusReason::Scheduling);
             let verdict =
                 if is_open { "no node is known yet that can take it" } else { "no node can take it now" };
             let sentence = format!("service {}: {verdict}: {}", replica.service, replica.reason);
-            if plan.changes && names_full_link(&replica.reason) {
+            if plan.changes && replica.obstacle == Some(StatusReason::LinkFull) {
                 let next = "lower the channel's bandwidth, make it BESTEFFORT, or free the link; nothing was changed";
                 return Err(error(409, codes::LINK_FULL, Some(format!("app/{}", plan.app)), sentence, next));
             }
@@ -224,6 +222,7 @@ fn planned_view(planned: PlanEntry, sources: &BTreeMap<ReplicaId, String>) -> Pl
         from_cluster,
         from_node,
         reason,
+        obstacle: planned.obstacle,
         intents: view.as_ref().map(|view| view.intents.clone()).unwrap_or_default(),
         candidates: view.map(|view| view.candidates).unwrap_or_default(),
     }

@@ -13,13 +13,13 @@ use codeco_fabric::evidence::{filter_texts, words};
 use codeco_fabric::peers::{ChoicesRequest, InspectError, InspectRequest};
 use codeco_placement::home::{App, ClusterLimits, Home};
 use codeco_placement::lead::NodeQuestion;
-use codeco_protocol::api::{DecisionView, NodeView, codes};
+use codeco_protocol::api::{DecisionView, NodeView, StatusReason, codes};
+use codeco_protocol::compat::sentences::without_score_margin;
 use codeco_protocol::ids::{ClusterName, DecisionId, Namespace, ServiceName};
 use futures::future::join_all;
 
 use super::fleet::{MemberFleet, error};
 use super::listing::ASK_ALL_MAX;
-use super::replica_views::ASKING_FOR_BIDS;
 use crate::swm::reasons::find_decision;
 
 /// Maximum number of leads that one survey asks.
@@ -196,7 +196,7 @@ fn add_recorded_wait(choices: &mut Choices) {
     // An older round was that of a deleted namesake.
     let failed = choices.cluster.as_ref().filter(|it| it.chosen.is_none() && it.at >= replica.since);
     if let Some(decision) = failed
-        && replica.message == ASKING_FOR_BIDS
+        && replica.reason == Some(StatusReason::Scheduling)
     {
         replica.message.clone_from(&decision.reason);
     }
@@ -283,12 +283,7 @@ pub(super) fn put_into_words(decision: &mut DecisionView) {
     for refusal in of_candidates.chain(decision.filters.iter_mut().map(|filter| &mut filter.reason)) {
         *refusal = words::with_counted_nodes(refusal);
     }
-    // Older members ended the reason with a difference of scores, which has no unit.
-    if decision.reason.ends_with(" of the score)")
-        && let Some(start) = decision.reason.rfind(" (")
-    {
-        decision.reason.truncate(start);
-    }
+    decision.reason.truncate(without_score_margin(&decision.reason).len());
 }
 
 #[cfg(test)]
@@ -298,10 +293,10 @@ mod tests {
     use super::*;
 
     /// Returns the sentence about a replica that waits since the time 10, after a round that has failed `at` a time.
-    fn sentence(message: &str, at: u64) -> String {
+    fn sentence(reason: StatusReason, at: u64) -> String {
         let replica = json!({
             "app": "shop", "namespace": "default", "service": "web", "index": 0, "phase": "Pending",
-            "ready": false, "since": 10, "restarts": 0, "stale": false, "ageMs": 0, "message": message,
+            "ready": false, "since": 10, "restarts": 0, "stale": false, "ageMs": 0, "message": "its own", "reason": reason,
         });
         let decision = json!({
             "id": DecisionId::random(), "at": at, "level": "Cluster", "app": "shop", "namespace": "default",
@@ -315,8 +310,8 @@ mod tests {
 
     #[test]
     fn waiting_replica_of_another_home_gets_the_reason_of_its_failed_round() {
-        assert_eq!(sentence(ASKING_FOR_BIDS, 20), "shop/web-0 waits: no gpu");
-        assert_eq!(sentence(ASKING_FOR_BIDS, 5), format!("shop/web-0 waits: {ASKING_FOR_BIDS}"));
-        assert_eq!(sentence("no cpu", 20), "shop/web-0 waits: no cpu");
+        assert_eq!(sentence(StatusReason::Scheduling, 20), "shop/web-0 waits: no gpu");
+        assert_eq!(sentence(StatusReason::Scheduling, 5), "shop/web-0 waits: its own");
+        assert_eq!(sentence(StatusReason::InsufficientCapacity, 20), "shop/web-0 waits: its own");
     }
 }

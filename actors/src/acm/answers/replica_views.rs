@@ -6,7 +6,8 @@ use codeco_fabric::clock::wall_now;
 use codeco_fabric::peers::SharedState;
 use codeco_membership::{Liveness, View};
 use codeco_placement::home::{App, HomeReplica};
-use codeco_protocol::api::{ReplicaPhase, ReplicaView, rfc3339};
+use codeco_protocol::api::{ReplicaPhase, ReplicaView, SourceStatus, StatusReason, rfc3339};
+use codeco_protocol::compat::sentences::{start_failure_in, tracking_failure};
 use codeco_protocol::gossip::ReplicaFact;
 use codeco_protocol::ids::{ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{HeldPhase, RunPhase};
@@ -14,17 +15,11 @@ use codeco_protocol::resources::Resources;
 use codeco_protocol::sources::SourceTie;
 use codeco_protocol::units::{BootTime, WallTime};
 
-use super::copies::{Copies, Copy, tracking_failure};
+use super::copies::{Copies, Copy};
 use super::node_views::liveness;
 use super::parked::{is_parked, is_scaling_up};
 use super::views::AppSnapshot;
 
-/// Status message of a replica for which no cluster has bid yet.
-pub const ASKING_FOR_BIDS: &str = "asking clusters for bids";
-/// End of the message in a row that rests on the lead's report alone.
-pub const NODE_NOT_HEARD: &str = "its node has not been heard on it";
-/// Start of the message in the row of a further copy; `is_extra_copy` recognises the row by it.
-const FURTHER_COPY: &str = "a further copy of this replica";
 /// A view older than this is stale: its owner's heartbeat is late.
 const STALE_MS: u64 = 3_500;
 /// Difference between the clocks of two members that is not worth a word.
@@ -73,6 +68,9 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
             mark_unknown_cluster(copies, &mut row);
         }
         mark_sources(snapshot, replica, &mut row);
+        if let Some(copy) = main.filter(|_| row.ready && snapshot.lacks_source_reports()) {
+            mark_source_states(&snapshot.app, copy, &mut row);
+        }
         row.scaling_up = is_scaling_up(snapshot, replica, &row);
         rows.push(row);
         for copy in
@@ -85,7 +83,11 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
                 row.ready = false;
                 row.phase = ReplicaPhase::Unknown;
             }
-            row.message = join(FURTHER_COPY, &row.message);
+            row.extra_copy = true;
+            let is_older = main.is_some_and(|main| copy.fact.token < main.fact.token);
+            let role =
+                if is_older { "old copy that is being replaced" } else { "new copy that will replace it" };
+            row.message = join(role, &row.message);
             rows.push(row);
         }
     }
@@ -99,7 +101,8 @@ fn mark_unknown_cluster(copies: &Copies, row: &mut ReplicaView) {
         return;
     };
     if !matches!(row.phase, ReplicaPhase::Finished | ReplicaPhase::Failed) {
-        row.message = format!("cluster {cluster} could not be asked without a hub; it may well run there");
+        row.message = format!("cluster {cluster} could not be asked without a hub; it may be running there");
+        row.reason = Some(StatusReason::ClusterUnreachable);
         row.phase = ReplicaPhase::Unknown;
         row.ready = false;
         row.stale = true;
@@ -117,20 +120,48 @@ fn mark_sources(snapshot: &AppSnapshot, replica: &HomeReplica, row: &mut Replica
             row.message = join(reason, &row.message);
         }
         row.without_source = Some(reason.clone());
+        row.reason.get_or_insert(StatusReason::SourceLost);
     } else if replica.waits_for_a_source() {
         row.without_source = Some(row.message.clone());
     }
 }
 
-/// Adds the lead's reason for neither starting nor replacing the replica's copy.
+/// Marks a running copy whose required source is not known to be fresh.
+fn mark_source_states(app: &App, copy: &Copy, row: &mut ReplicaView) {
+    let service = app.spec.services.iter().find(|service| service.name == row.service);
+    let needs = service.map(|service| service.spec.needs()).unwrap_or_default();
+    let is_required = |name: &&String| {
+        needs.iter().any(|need| !need.preferred && name.split('/').next() == Some(&need.class))
+    };
+    for name in copy.sources.iter().filter(is_required) {
+        match copy.source_states.get(name).unwrap_or(&SourceStatus::Unknown) {
+            SourceStatus::Fresh => {}
+            SourceStatus::Stale => row.without_source = Some(format!("{name} is stale")),
+            SourceStatus::Gone => row.without_source = Some(format!("{name} is gone")),
+            SourceStatus::Unknown => row.reason = Some(StatusReason::SourceUnknown),
+        }
+    }
+    if let Some(loss) = &row.without_source {
+        row.reason = Some(StatusReason::SourceLost);
+        row.message = join(loss, &row.message);
+    }
+}
+
+/// Adds the leader's reason for neither starting nor replacing the replica's copy.
 fn mark_waiting(replica: &HomeReplica, row: &mut ReplicaView) {
     let held = replica.mandate.as_ref().filter(|held| !held.recalling);
-    let Some(reason) = held.and_then(|held| held.waits_for.as_ref()).map(|wait| &wait.reason) else { return };
+    let Some(wait) = held.and_then(|held| held.waits_for.as_ref()) else { return };
+    // The leader passes on a node's failure to pull the image of the next copy.
+    let start_failure = start_failure_in(&wait.reason);
     if row.token.is_some() {
-        row.message = join(reason, &row.message);
+        row.reason = row.reason.or(start_failure);
+        row.message = join(&wait.reason, &row.message);
     } else {
+        let otherwise =
+            if wait.awaits_data { StatusReason::WaitingForData } else { StatusReason::Unschedulable };
         row.phase = ReplicaPhase::Pending;
-        row.message.clone_from(reason);
+        row.reason = Some(start_failure.unwrap_or(otherwise));
+        row.message.clone_from(&wait.reason);
     }
 }
 
@@ -150,6 +181,7 @@ fn mark_finished(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut Rep
     let delay = if may_wait { "; a run that is due may wait for cleaner electricity" } else { "" };
     if !app.deleting && !row.ready && (next_run.is_some() || app.has_finished(&row.service, row.index)) {
         row.phase = ReplicaPhase::Finished;
+        row.reason = None;
         row.stale = false;
         // A drained node no longer holds the finished copy.
         row.node = row.node.take().filter(|_| has_copy);
@@ -178,7 +210,6 @@ fn mark_next_run_after_failure(app: &App, row: &mut ReplicaView) {
     let service = service.filter(|_| row.phase == ReplicaPhase::Failed && !app.deleting);
     if let Some(next_run) = service.and_then(|service| service.spec.schedule()?.next_after(wall_now())) {
         row.next_run_at = Some(next_run);
-        row.message = join(&format!("its next run is at {}", rfc3339(next_run)), &row.message);
     }
 }
 
@@ -221,15 +252,16 @@ fn main_row(
     }
     let mut row = empty_row(snapshot, service, index);
     let Some(mandate) = &replica.mandate else {
-        row.message = replica.waiting.clone().unwrap_or_else(|| ASKING_FOR_BIDS.into());
+        let waiting = replica.waiting.as_ref();
+        row.reason = Some(waiting.map_or(StatusReason::Scheduling, |it| it.reason));
+        row.message = waiting.map_or("choosing a cluster", |it| &it.message).to_owned();
         return row;
     };
     row.mandate = Some(mandate.id.0);
     row.cluster = Some(mandate.cluster.clone());
     if mandate.recalling {
         row.phase = ReplicaPhase::Stopping;
-        row.message =
-            format!("waiting for cluster {} to give mandate {} back", mandate.cluster, mandate.id.0);
+        row.message = format!("waiting for cluster {} to stop it", mandate.cluster);
     } else if let Some((generation, node, token)) = &mandate.accepted {
         row.generation = mandate.node().map(|_| *generation);
         row.resources = row
@@ -241,17 +273,19 @@ fn main_row(
             Some(run) => {
                 row.phase = phase_of_run(run);
                 row.ready = row.phase == ReplicaPhase::Running;
-                row.message = format!("as the lead of {} says; {NODE_NOT_HEARD}", mandate.cluster);
+                row.reason = Some(StatusReason::ReportedByLeader);
+                row.message = format!("reported by the leader of {}, not yet by its node", mandate.cluster);
             }
             None => {
                 row.phase = ReplicaPhase::Unknown;
-                row.message = format!("node {node} has promised to run it, but does not report it");
+                row.reason = Some(StatusReason::NotReported);
+                row.message = format!("it is assigned to node {node}, which has not reported it yet");
             }
         }
     } else {
         row.phase = ReplicaPhase::Reserving;
-        row.message =
-            format!("cluster {} has mandate {} and looks for a node", mandate.cluster, mandate.id.0);
+        row.reason = Some(StatusReason::Scheduling);
+        row.message = format!("choosing a node in cluster {}", mandate.cluster);
     }
     row
 }
@@ -278,10 +312,12 @@ fn empty_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32) -> Repli
         phase: ReplicaPhase::Pending,
         ready: false,
         scaling_up: false,
+        extra_copy: false,
         token: None,
         decision: None,
         since: snapshot.app.created,
         restarts: 0,
+        reason: None,
         message: String::new(),
         pid: None,
         next_run_at: None,
@@ -359,12 +395,25 @@ fn copy_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32, copy: &Co
     row.phase = phase_by_node(copy.liveness, copy.age_ms, copy.tracking_failure.as_deref())
         .unwrap_or_else(|| reported_phase(&copy.fact));
     row.ready = row.phase == ReplicaPhase::Running;
+    row.reason = match row.phase {
+        ReplicaPhase::Lost => Some(StatusReason::NodeUnreachable),
+        ReplicaPhase::Unknown => Some(StatusReason::NotReported),
+        ReplicaPhase::Starting if row.restarts > 0 => {
+            start_failure_in(&row.message).or(Some(StatusReason::CrashLoop))
+        }
+        // A node adds a message only if something holds the start up.
+        ReplicaPhase::Starting if state.message.is_some() => {
+            start_failure_in(&row.message).or(Some(StatusReason::NotReady))
+        }
+        _ => start_failure_in(&row.message),
+    };
     if let (false, Some(why)) = (silent, &copy.tracking_failure) {
         row.message = join(&format!("its node cannot track its state: {why}"), &row.message);
     }
     if silent {
         let node = copy.node.as_ref().map_or_else(|| "its node".to_owned(), |node| format!("node {node}"));
-        row.message = join(&format!("{node} has not been heard for {} s", copy.age_ms / 1_000), &row.message);
+        row.message =
+            join(&format!("{node} has been unreachable for {} s", copy.age_ms / 1_000), &row.message);
     }
     row
 }
@@ -372,7 +421,7 @@ fn copy_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32, copy: &Co
 /// Returns `true` if the row shows a copy other than the replica's main one, or has no mandate and has not
 /// finished.
 pub(super) fn is_extra_copy(row: &ReplicaView) -> bool {
-    row.message.starts_with(FURTHER_COPY) || (row.mandate.is_none() && row.phase != ReplicaPhase::Finished)
+    row.extra_copy || (row.mandate.is_none() && row.phase != ReplicaPhase::Finished)
 }
 
 #[cfg(test)]

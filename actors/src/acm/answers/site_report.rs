@@ -7,14 +7,17 @@ use bincode::{Decode, Encode};
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::peers::{InspectError, InspectRequest, SharedState};
 use codeco_membership::{Liveness, View};
+use codeco_protocol::api::SourceStatus;
 use codeco_protocol::api::{ClusterView, NodeView};
+use codeco_protocol::compat::sentences::tracking_failure;
 use codeco_protocol::gossip::ReplicaFact;
 use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_protocol::wire::{self, WireMessage};
 use serde::{Deserialize, Serialize};
 
-use super::copies::{source_names, tracking_failure};
+use super::copies::source_names;
 use super::node_views::{cluster_views, node_view};
+use super::source_states::SourceStates;
 use crate::acm::access::api_address;
 use crate::acm::passing::ask_along;
 
@@ -55,6 +58,9 @@ pub(super) struct SiteNode {
     /// The sources of the copies that have any, by the name of the replica.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) sources: BTreeMap<String, Vec<String>>,
+    /// The state of each of those sources. Agents of 0.3.0 report none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) source_states: BTreeMap<String, SourceStatus>,
     /// These travel in [`SitePage::copies`].
     #[serde(skip)]
     pub(super) copies: Vec<ReplicaFact>,
@@ -135,6 +141,7 @@ pub(in crate::acm) fn site_page(
                 .map(|fact| (fact.replica.to_string(), source_names(view, &fact.replica)))
                 .filter(|(_, names)| !names.is_empty())
                 .collect(),
+            source_states: BTreeMap::new(),
             copies: view.replicas().cloned().collect(),
         })
     };
@@ -143,6 +150,12 @@ pub(in crate::acm) fn site_page(
         members.filter(|view| Some(view.identity.id) > after).filter_map(site_node).collect()
     });
     nodes.sort_by_key(|node| node.view.id);
+    if nodes.iter().any(|node| !node.sources.is_empty()) {
+        let states = SourceStates::read(shared_state);
+        for node in &mut nodes {
+            node.source_states = states.of_all(cluster, node.sources.values().flatten());
+        }
+    }
     let summary = after.is_none().then(|| {
         let node_views: Vec<NodeView> = nodes.iter().map(|node| node.view.clone()).collect();
         cluster_views(shared_state, &node_views, now).into_iter().find(|row| row.name == *cluster)

@@ -2,7 +2,7 @@
 
 use codeco_api::fleet::{Filter, Fleet as _};
 use codeco_protocol::api::{
-    AppPhase, AppView, CheckView, ClusterStatus, ClusterView, Condition, ConditionStatus, NodeView, Verdict,
+    AppPhase, AppView, CheckView, ClusterStatus, ClusterView, Condition, NodeView, Verdict,
 };
 
 use super::fleet::MemberFleet;
@@ -22,7 +22,7 @@ impl MemberFleet {
         let apps = self.apps(Filter::default()).await.map(|list| list.items).unwrap_or_default();
         let matches_filter =
             |app: &&AppView| filter.cluster.as_ref().is_none_or(|cluster| app.clusters.contains(cluster));
-        checks.extend(apps.iter().filter(matches_filter).filter_map(app_finding));
+        checks.extend(apps.iter().filter(matches_filter).flat_map(app_findings));
         checks
     }
 }
@@ -80,26 +80,18 @@ fn cluster_finding(cluster: &ClusterView) -> Option<CheckView> {
     Some(finding(place, "lead", Verdict::Failed, found.to_owned(), next))
 }
 
-fn app_finding(app: &AppView) -> Option<CheckView> {
-    let (name, namespace) = (&app.name, &app.namespace);
-    // An application is unsettled if it is not `Ready`, or if it is `Progressing` (replacing copies).
-    let is_unsettled = |condition: &&Condition| match condition.kind.as_str() {
-        "Ready" => condition.status != ConditionStatus::True,
-        _ => condition.kind == "Progressing",
-    };
-    let (found, next) = match app.phase {
-        AppPhase::Deleting => (
-            "it is being deleted".to_owned(),
-            format!(
-                "`codeco get events --app {name}` shows what the deletion waits for; `codeco cluster lost` and `codeco node forget` end the wait"
-            ),
-        ),
-        _ => (
-            app.conditions.iter().find(is_unsettled)?.message.clone(),
-            format!("`codeco describe app/{name} -n {namespace}`"),
-        ),
-    };
-    Some(finding(format!("app/{name}"), "replicas", Verdict::Warning, found, next))
+/// Returns a warning for each problem of an application, and for a deletion that has not ended.
+fn app_findings(app: &AppView) -> Vec<CheckView> {
+    let name = &app.name;
+    let warning = |found, next| finding(format!("app/{name}"), "replicas", Verdict::Warning, found, next);
+    if app.phase == AppPhase::Deleting {
+        let next = format!(
+            "`codeco get events --app {name}` shows what the deletion waits for; `codeco cluster lost` and `codeco node forget` end the wait"
+        );
+        return vec![warning("it is being deleted".to_owned(), next)];
+    }
+    let problems = app.problems.iter();
+    problems.map(|problem| warning(problem.to_string(), problem.next.clone().unwrap_or_default())).collect()
 }
 
 #[cfg(test)]

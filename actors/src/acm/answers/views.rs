@@ -12,12 +12,14 @@ use codeco_protocol::api::{
     ServiceView,
 };
 use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
+use serde::Deserialize;
 
 use super::conditions::{conditions, progressing_condition, rolled_back_condition};
 use super::copies::Copies;
 use super::needs::sources_condition;
 use super::replica_views::is_extra_copy;
 use crate::acm::apps::Window;
+use crate::acm::changes::Origin;
 
 /// A snapshot of an application, copied out of the home actor.
 #[derive(Debug, Clone)]
@@ -30,6 +32,19 @@ pub(super) struct AppSnapshot {
     pub(super) without_source: BTreeMap<(ServiceName, u32), String>,
     /// Name of its home, if that is another member.
     pub(super) home: Option<String>,
+    pub(super) origin: Origin,
+}
+
+impl AppSnapshot {
+    /// Returns the snapshot of another home's application. It has only what that home stores and its leaders report.
+    pub(super) fn foreign(uid: AppUid, app: App, home: String, origin: Origin) -> Self {
+        Self { uid, app, changes: Vec::new(), without_source: BTreeMap::new(), home: Some(home), origin }
+    }
+
+    /// Returns `true` if the application needs sources, and only their nodes can tell this member of a loss.
+    pub(super) fn lacks_source_reports(&self) -> bool {
+        self.origin != Origin::OwnHome && self.app.spec.services.iter().any(ServiceSpec::has_needs)
+    }
 }
 
 /// Returns snapshots of a home's applications that match `filter` and are in `window`.
@@ -54,10 +69,10 @@ pub(super) fn snapshot_of(home: &Home, uid: AppUid, app: &App) -> AppSnapshot {
     let now = boot_now();
     let lacks = app.replicas.keys().filter_map(|key| Some((key, home.without_source(now, app, key)?)));
     let without_source = lacks.map(|(key, reason)| (key.clone(), reason)).collect();
-    AppSnapshot { uid, app: app.clone(), changes, without_source, home: None }
+    AppSnapshot { uid, app: app.clone(), changes, without_source, home: None, origin: Origin::OwnHome }
 }
 
-/// Builds the API view of an application, including its status. It lacks the intents: they take a parse of the
+/// Builds the API view of an application, without its health. It also lacks the intents and labels: they take a parse of the
 /// manifest, and the log of changes builds a view at each change.
 pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Copies) -> AppView {
     let app = &snapshot.app;
@@ -116,10 +131,13 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
         namespace: app.spec.context.namespace.clone(),
         name: app.spec.context.name.clone(),
         uid: snapshot.uid,
+        labels: BTreeMap::new(),
         generation: app.generation,
         // The observed generation lags by one until every replica has settled.
         observed_generation: if all_settled { app.generation } else { app.generation - 1 },
         phase: phase(app, rows, wanted, ready + finished),
+        health: None,
+        problems: Vec::new(),
         profile: profile_of(app.spec.context.profile),
         replicas_wanted: wanted,
         replicas_ready: ready,
@@ -132,8 +150,7 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
         conditions: {
             let mut conditions = conditions(rows, wanted, ready, finished, scheduled);
             conditions.extend(progressing_condition(app, &snapshot.changes, rows));
-            // Another home's records do not say which copies lack their source.
-            conditions.extend(snapshot.home.is_none().then(|| sources_condition(app, rows)).flatten());
+            conditions.extend(sources_condition(app, rows));
             conditions.extend(rolled_back.as_ref().map(|it| rolled_back_condition(it, rows)));
             conditions
         },
@@ -143,6 +160,7 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
             .iter()
             .map(|service| ServiceView {
                 name: service.name.clone(),
+                labels: BTreeMap::new(),
                 replicas_wanted: count_wanted(service),
                 replicas_ready: ready_count(&service.name).min(count_wanted(service)),
                 resources: service.spec.resources.clone(),
@@ -180,6 +198,24 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
         rollouts: snapshot.changes.iter().filter_map(|(_, progress)| progress.rollout.clone()).collect(),
         rolled_back,
         object: None,
+    }
+}
+
+/// Adds the labels of an application and of its pods to its view.
+pub(super) fn add_labels(app: &App, view: &mut AppView) {
+    #[derive(Deserialize)]
+    struct Manifest {
+        metadata: Metadata,
+    }
+    #[derive(Deserialize)]
+    struct Metadata {
+        #[serde(default)]
+        labels: BTreeMap<String, String>,
+    }
+    let manifest = serde_json::from_str::<Manifest>(&app.spec.manifest_json);
+    view.labels = manifest.map(|manifest| manifest.metadata.labels).unwrap_or_default();
+    for (shown, service) in view.services.iter_mut().zip(&app.spec.services) {
+        shown.labels = service.spec.pod_metadata().labels;
     }
 }
 

@@ -1,22 +1,21 @@
 //! The troubles that need an operator, grouped by their cause, each with the next step.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_api::feed::{Attention, AttentionCause, ClusterHealth};
-use codeco_placement::lead::SERVICE_NAME_TAKEN;
-use codeco_protocol::api::{NAMESPACE_DEFAULT, NodeStatus};
+use codeco_api::feed::{AppHealth, Attention, AttentionCause, ClusterHealth};
+use codeco_protocol::api::{NodeStatus, Problem, StatusReason};
 use codeco_protocol::units::WallTime;
 
-use super::health::LACKS_A_SOURCE;
+use super::advice::advise;
 use super::reading::Scene;
-use super::states::{AppKey, AppState, AppTrouble, ClusterState, ClusterTrouble, Impaired, NodeState, Tense};
+use super::states::{AppState, ClusterState, ClusterTrouble, NodeState, Tense};
 use super::table::{Row, State};
-use super::wording::{app_name, failed_run, hub_name, node_trouble};
+use super::wording::{hub_name, node_trouble};
 
 /// Maximum number of subjects that one entry names.
 const SUBJECTS_MAX: usize = 8;
-/// Maximum number of stopped rollouts, and of failed jobs, with an entry of their own. The others share one.
+/// Maximum number of problems of one reason that have an entry of their own. The others share one.
 const SINGLE_MAX: usize = 5;
 
 /// The words of an entry.
@@ -40,6 +39,7 @@ fn entry<S: State>(
 ) -> Attention {
     Attention {
         cause,
+        reason: None,
         message: words.message,
         // An unknown time sorts first: it may be the earliest.
         since: rows.iter().map(|row| since(row.state)).min().flatten(),
@@ -50,216 +50,87 @@ fn entry<S: State>(
     }
 }
 
-/// Returns the troubles of a scene, the most urgent first.
+/// Returns the problems of a scene, the most urgent first.
 pub(super) fn attention(scene: &Scene<'_>) -> Vec<Attention> {
-    let apps_with =
-        |trouble| -> Vec<_> { scene.apps.iter().filter(|row| row.state.trouble == Some(trouble)).collect() };
-    let tense = scene.tense;
-    // A silent hub comes first, because it qualifies all the others.
+    // An unreachable hub or site comes first, because it qualifies all that follows.
     let mut all = Vec::from_iter(silent_hubs(scene));
-    all.extend(singly(&apps_with(AppTrouble::Stopped)).filter_map(|rows| stopped_rollouts(rows, tense)));
-    all.extend(singly(&apps_with(AppTrouble::RunFailed)).filter_map(|rows| failed_runs(rows, tense)));
-    all.extend(rolled_back(scene));
-    let (sourceless, lacking): (Vec<_>, Vec<_>) = apps_with(AppTrouble::Lacking)
-        .into_iter()
-        .partition(|row| row.state.explanation.as_ref().is_some_and(|it| it.message == LACKS_A_SOURCE));
-    all.extend(lacking_apps(&lacking, tense));
-    all.extend(apps_without_sources(&sourceless, tense));
-    let (nameless, waiting): (Vec<_>, Vec<_>) = apps_with(AppTrouble::Waiting)
-        .into_iter()
-        .partition(|row| why(row, tense).contains(SERVICE_NAME_TAKEN));
-    all.extend(waiting_apps(&waiting, tense));
-    all.extend(apps_with_taken_names(&nameless, tense));
-    all.extend(apps_without_data(&apps_with(AppTrouble::AwaitsData), tense));
-    all.extend(impaired_apps(scene, Impaired::Services));
-    all.extend(impaired_apps(scene, Impaired::Scaling));
     all.extend(silent_clusters(scene));
     all.extend(unknown_clusters(scene));
+    all.extend(apps(scene));
     all.extend(leaderless_clusters(scene));
     all.extend(braked_clusters(scene));
     all.extend(nodes(scene));
     all
 }
 
-/// Returns the first rows one by one, and then all others together.
-fn singly<T>(rows: &[T]) -> impl Iterator<Item = &[T]> {
-    let (single, others) = rows.split_at(rows.len().min(SINGLE_MAX));
-    single.chunks(1).chain([others])
-}
-
-/// Returns a command about an application or one of its replicas, with the option for its namespace.
-fn command(verb: &str, object: &str, key: &AppKey) -> String {
-    let is_default = key.namespace.as_str() == NAMESPACE_DEFAULT;
-    let option = if is_default { String::new() } else { format!(" -n {}", key.namespace) };
-    format!("codeco {verb} {object}{option}")
-}
-
-fn app_command(verb: &str, key: &AppKey) -> String {
-    command(verb, &format!("app/{}", key.name), key)
-}
-
-/// Returns the command that shows the log of the replica at fault, or else the application's details.
-fn look_command(row: &Row<'_, AppState>) -> String {
-    match row.state.explanation.as_ref().and_then(|it| it.replica.as_ref()) {
-        Some(replica) => command("logs", &format!("replica/{}/{replica}", row.key.name), row.key),
-        None => app_command("describe", row.key),
+fn in_tense(mut problem: Problem, tense: Tense) -> Problem {
+    // The evidence changes without a record.
+    if tense == Tense::Past {
+        problem.detail = None;
     }
+    problem
 }
 
-fn why(row: &Row<'_, AppState>, tense: Tense) -> String {
-    row.state.explanation.as_ref().map(|it| format!(": {}", it.text(tense))).unwrap_or_default()
+/// Returns the problems of an application with their next steps.
+pub(super) fn problems_of(row: &Row<'_, AppState>, tense: Tense) -> Vec<Problem> {
+    row.state.advised_problems(row.key, None).into_iter().map(|problem| in_tense(problem, tense)).collect()
 }
 
-fn app_entry(cause: AttentionCause, rows: &[&Row<'_, AppState>], words: Words) -> Attention {
-    entry(cause, rows, AppState::known_since, words)
+/// Returns the released cause that covers a reason, or `None` if the entry of a hub or a cluster stands for it.
+fn cause_of(reason: StatusReason) -> Option<AttentionCause> {
+    use StatusReason as R;
+    Some(match reason {
+        R::RolloutStopped => AttentionCause::RolloutStopped,
+        R::JobFailed => AttentionCause::RunFailed,
+        R::RolledBack => AttentionCause::RolledBack,
+        R::WaitingForData => AttentionCause::AppsAwaitData,
+        R::ScalingImpaired => AttentionCause::ScalingImpaired,
+        R::ServiceUnreachable => AttentionCause::ServicesUnreachable,
+        R::ServiceNameTaken
+        | R::SourceUnavailable
+        | R::InsufficientCapacity
+        | R::LinkFull
+        | R::NodeCordoned
+        | R::NoMatchingNode
+        | R::Unschedulable
+        | R::DrainBlocked
+        | R::ReplacementBlocked => AttentionCause::AppsWaiting,
+        _ if reason.health() == Some(AppHealth::Unknown) => return None,
+        _ => AttentionCause::AppsShort,
+    })
 }
 
-fn stopped_rollouts(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attention> {
-    let first = rows.first()?;
-    let message = match rows.len() {
-        1 => format!("the rollout of app {} has stopped{}", app_name(first.key), why(first, tense)),
-        count => format!("the rollouts of {count} more apps have stopped"),
-    };
-    // After a rollback, the last version is the one that has failed.
-    let cure = if first.state.rollback.is_some() {
-        format!("it is a rollback, so choose another version from `{}`", app_command("history", first.key))
-    } else {
-        format!("then go back to the last version with `{}`", app_command("rollback", first.key))
-    };
-    let next = format!("look at the logs of the new copy to see why it fails; {cure}, or apply a mended one");
-    Some(app_entry(AttentionCause::RolloutStopped, rows, Words::new(message, &next, look_command(first))))
-}
-
-fn failed_runs(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attention> {
-    let first = rows.first()?;
-    let message = match rows.len() {
-        1 => failed_run(&app_name(first.key), first.state, tense),
-        count => format!("the last runs of {count} more apps have failed"),
-    };
-    let next = format!(
-        "look at the log of the run to see why it has failed; then apply a mended version, or try again with `{}`",
-        app_command("run", first.key)
-    );
-    Some(app_entry(AttentionCause::RunFailed, rows, Words::new(message, &next, look_command(first))))
-}
-
-fn rolled_back(scene: &Scene<'_>) -> Option<Attention> {
-    let failure = |row: &Row<'_, AppState>| row.state.rollback.as_ref()?.failure.clone();
-    let rows: Vec<_> =
-        scene.apps.iter().filter(|row| !row.state.is_deleting && failure(row).is_some()).collect();
-    let first = rows.first()?;
-    let message = match rows.len() {
-        1 => format!("app {} has gone back to its last version: {}", app_name(first.key), failure(first)?),
-        count => {
-            format!("{count} apps have gone back to their last versions, because the new ones have failed")
+/// Returns the entries for the problems of applications, by reason.
+fn apps(scene: &Scene<'_>) -> Vec<Attention> {
+    let mut by_reason: BTreeMap<StatusReason, Vec<(&Row<'_, AppState>, &Problem)>> = BTreeMap::new();
+    for row in &scene.apps {
+        for problem in row.state.problems.iter() {
+            by_reason.entry(problem.reason).or_default().push((row, problem));
         }
-    };
-    let next = "the last version runs again; compare it with the failed one, and apply a mended version";
-    let words = Words::new(message, next, app_command("history", first.key));
-    Some(entry(AttentionCause::RolledBack, &rows, |state| state.rollback.as_ref()?.at, words))
+    }
+    let groups = by_reason.values().flat_map(|all| {
+        let (single, others) = all.split_at(all.len().min(SINGLE_MAX));
+        single.chunks(1).chain([others])
+    });
+    groups.filter_map(|group| app_entry(group, scene.tense)).collect()
 }
 
-fn lacking_apps(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attention> {
-    let first = rows.first()?;
+fn app_entry(group: &[(&Row<'_, AppState>, &Problem)], tense: Tense) -> Option<Attention> {
+    let (first, problem) = group.first()?;
+    let problem = in_tense(advise(problem, first.key, first.state, None), tense);
+    let mut rows: Vec<_> = group.iter().map(|(row, _)| *row).collect();
+    rows.dedup_by_key(|row| row.key);
     let message = match rows.len() {
-        1 => format!("app {} is short of replicas{}", app_name(first.key), why(first, tense)),
-        count => format!("{count} apps are short of replicas"),
+        1 => problem.to_string(),
+        count => format!("{count} more apps have the problem {}; for example, {problem}", problem.reason),
     };
-    let next = "look at the replica that is not ready: its log says why it ends; one whose node is gone is \
-                replaced if there is room, but with data there or `each: node` it waits until the node is back, or is \
-                removed with `codeco node forget`";
-    Some(app_entry(AttentionCause::AppsShort, rows, Words::new(message, next, look_command(first))))
-}
-
-fn apps_without_sources(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attention> {
-    let first = rows.first()?;
-    let detail = first.state.explanation.as_ref().and_then(|it| it.detail.as_ref());
-    let message = match (rows.len(), detail.filter(|_| tense == Tense::Present)) {
-        (1, Some(detail)) => format!("app {} is short of sources: {detail}", app_name(first.key)),
-        (1, None) => format!("app {} is short of sources", app_name(first.key)),
-        (count, _) => format!("{count} apps are short of sources"),
-    };
-    let next = "look at the device or the stream; `codeco get sources` shows its state, and the problems of the nodes \
-                that look for it";
-    let words = Words::new(message, next, app_command("explain", first.key));
-    Some(app_entry(AttentionCause::AppsShort, rows, words))
-}
-
-fn waiting_apps(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attention> {
-    let first = rows.first()?;
-    let message = match rows.len() {
-        1 => format!("app {} waits for a place{}", app_name(first.key), why(first, tense)),
-        count => format!("{count} apps have replicas that find no place"),
-    };
-    // The refusals of leads reach the home only as words.
-    let names_a_source = |row: &&Row<'_, AppState>| {
-        let why = why(row, tense);
-        why.contains(" source") || why.contains(" is held by ") || why.contains(": last data ")
-    };
-    let next = if rows.iter().all(names_a_source) {
-        "see why each place refuses the replica; `codeco get sources` shows which sources are fresh, and who uses them"
-    } else {
-        "see why each place refuses the replica; then lower its requests, relax its selectors, or add a node"
-    };
-    Some(app_entry(
-        AttentionCause::AppsWaiting,
-        rows,
-        Words::new(message, next, app_command("explain", first.key)),
-    ))
-}
-
-fn apps_with_taken_names(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attention> {
-    let first = rows.first()?;
-    let message = match rows.len() {
-        1 => format!("app {} waits for a place{}", app_name(first.key), why(first, tense)),
-        count => format!("{count} apps need Services whose names other apps have"),
-    };
-    let next =
-        "a namespace has one Service of each name: give this one another name, or delete the app that has it";
-    let words = Words::new(message, next, app_command("describe", first.key));
-    Some(app_entry(AttentionCause::AppsWaiting, rows, words))
-}
-
-fn apps_without_data(rows: &[&Row<'_, AppState>], tense: Tense) -> Option<Attention> {
-    let first = rows.first()?;
-    let message = match rows.len() {
-        1 => format!("app {} waits for a node{}", app_name(first.key), why(first, tense)),
-        count => format!("{count} apps wait for the nodes that have their data"),
-    };
-    let next = "the replica starts only where its data is: let that node take replicas again with `codeco uncordon`, \
-                bring it back if it is down, or make room on it; if it is gone for good, `codeco node forget` lets the \
-                replica start elsewhere without its data";
-    let words = Words::new(message, next, app_command("describe", first.key));
-    Some(app_entry(AttentionCause::AppsAwaitData, rows, words))
-}
-
-fn impaired_apps(scene: &Scene<'_>, part: Impaired) -> Option<Attention> {
-    let rows: Vec<_> = scene
-        .apps
-        .iter()
-        .filter(|row| row.state.impairment.as_ref().is_some_and(|it| it.part == part))
-        .collect();
-    let first = rows.first()?;
-    let why = first.state.impairment.as_ref()?.explanation.text(scene.tense);
-    let app = app_name(first.key);
-    let message = match (part, rows.len()) {
-        (Impaired::Scaling, 1) => format!("app {app} cannot follow its load: {why}"),
-        (Impaired::Scaling, count) => format!("{count} apps cannot follow their load"),
-        (Impaired::Services, 1) => format!("calls fail in app {app}: {why}"),
-        (Impaired::Services, count) => format!("calls to Services fail in {count} apps"),
-    };
-    let (cause, next) = match part {
-        Impaired::Scaling => (
-            AttentionCause::ScalingImpaired,
-            "see the problem of each scaler; then fix its signal, or make room for its replicas",
-        ),
-        Impaired::Services => (
-            AttentionCause::ServicesUnreachable,
-            "check the Service's backends and target port; `codeco get channels -o wide` lists the failed calls",
-        ),
-    };
-    let words = Words::new(message, next, app_command("explain", first.key));
-    Some(entry(cause, &rows, |state| state.impairment.as_ref()?.since, words))
+    let words = Words { message, next: problem.next.unwrap_or_default(), command: problem.command };
+    Some(Attention {
+        reason: Some(problem.reason),
+        // An unknown time sorts first: it may be the earliest.
+        since: group.iter().map(|(_, problem)| problem.since).min().flatten(),
+        ..entry(cause_of(problem.reason)?, &rows, |_| None, words)
+    })
 }
 
 /// Returns the entry for the clusters that `is_concerned`. `one` and `many` continue their name or number.

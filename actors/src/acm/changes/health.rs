@@ -1,39 +1,33 @@
-//! The health of an application, from the views that `codeco get apps` and `codeco get replicas` show.
+//! The one assessment of an application's health. `get`, `status`, `describe`, `doctor`, `top`, the console, the
+//! metrics and the `CodecoApp` conditions all print its result.
 //!
-//! Every start lacks replicas for a while, so each reason for a lack has a time for which it counts as passing.
+//! It reads only typed values, never a message. Every start lacks replicas for a while, so most reasons become a
+//! problem only after a grace period.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use codeco_api::feed::AppHealth;
-use codeco_placement::home::{App, HomeReplica};
 use codeco_protocol::api::{
-    AppPhase, AppView, ConditionStatus, ReplicaPhase, ReplicaView, RolloutPhase, SCALING_ACTIVE,
-    SOURCES_AVAILABLE, SiteState,
+    AppHealth, AppPhase, AppView, Condition, ConditionStatus, Problem, ReplicaPhase, ReplicaView,
+    RolloutPhase, SCALING_ACTIVE, SOURCES_AVAILABLE, StatusReason,
 };
 use codeco_protocol::ids::{ClusterName, ServiceName};
 use codeco_protocol::services::SERVICES_REACHABLE;
 use codeco_protocol::units::{Micros, WallTime};
 
-use super::states::{AppState, AppTrouble, Dated, Explanation, FailedRun, Impaired, Impairment, Rollback};
-use super::wording::counted;
-use crate::acm::answers::ASKING_FOR_BIDS;
+use super::lineage::Lineage;
+use super::problems::{self, Problems};
+use super::states::{AppKey, AppState, Dated, Rollback};
 
-/// The explanation of an application whose replicas are all ready, but without the sources that they need.
-pub(super) const LACKS_A_SOURCE: &str = "it lacks a source";
-/// Patience with a replica that has been refused: a cluster that gives one back is followed by the next at once.
+/// Grace period of a replica that has been refused: a cluster that returns one is followed by the next at once.
 pub(in crate::acm) const REFUSED: Micros = Micros::from_secs(2);
-/// Patience with a report that is missing, as during an election.
+/// Grace period of a report that is missing, as during an election.
 const UNREPORTED: Micros = Micros::from_secs(10);
-/// Patience with a round of bids or a reservation, and with a copy whose node names a problem.
+/// Grace period of a round of bids or a reservation, and of a copy whose node reports an obstacle.
 const PLACING: Micros = Micros::from_secs(30);
-/// Patience with a copy that starts or stops without any problem, which may include pulling an image.
+/// Grace period of a copy that starts or stops without any obstacle, which may include pulling an image.
 const STARTING: Micros = Micros::from_secs(180);
-/// Maximum number of characters of an explanation.
-const MESSAGE_CHARS_MAX: usize = 400;
-/// Number of earlier generations among which the one that a rollback has restored is sought.
-const RESTORED_AMONG: u64 = 32;
 
 /// This member's contact with a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,94 +39,13 @@ pub(in crate::acm) enum Hearing {
     Silent,
 }
 
-/// The details of an application that its home knows and its view lacks.
-#[derive(Debug, Default)]
-pub(in crate::acm) struct Lineage {
-    keeps_workloads: bool,
-    restored: Option<u64>,
-    stalled: Option<(ServiceName, u32)>,
-    /// The services whose replicas may wait for cleaner electricity.
-    may_wait: Vec<ServiceName>,
-    /// The jobs whose runs end with a failure.
-    pub(super) jobs: Vec<ServiceName>,
-    /// The services and generations of the copies that do not run the newest workload.
-    pub(super) outdated: BTreeSet<(ServiceName, u64)>,
-    /// The replicas that wait for the node with their data.
-    pub(super) awaits_data: BTreeSet<(ServiceName, u32)>,
-    /// The replicas whose first copy waits for its wave or window.
-    pub(super) awaits_wave: BTreeSet<(ServiceName, u32)>,
-}
-
-/// Returns `true` if a replica has no copy because its cluster's turn in a rollout has not come.
-fn awaits_wave(view: &AppView, service: &ServiceName, replica: &HomeReplica) -> bool {
-    let rollout =
-        view.rollouts.iter().find(|it| it.service == *service && it.phase != RolloutPhase::Complete);
-    let pin = replica.pin.as_ref().filter(|_| replica.mandate.is_none());
-    rollout.zip(pin).is_some_and(|(rollout, pin)| {
-        let site = rollout.sites.iter().find(|site| site.cluster == pin.cluster);
-        site.is_some_and(|site| matches!(site.state, SiteState::Due | SiteState::Closed))
-    })
-}
-
-fn awaits_data(replica: &HomeReplica) -> bool {
-    replica.mandate.as_ref().and_then(|held| held.waits_for.as_ref()).is_some_and(|wait| wait.awaits_data)
-}
-
-impl Lineage {
-    /// `repeated` is the earlier generation with the same manifest. The application itself names a restored one only
-    /// if copies of that still ran.
-    pub(in crate::acm) fn of(app: &App, view: &AppView, rows: &[ReplicaView], repeated: Option<u64>) -> Self {
-        let replicas = |is_wanted: &dyn Fn(&ServiceName, &HomeReplica) -> bool| {
-            let wanted = app.replicas.iter().filter(|((service, _), replica)| is_wanted(service, replica));
-            wanted.map(|(key, _)| key.clone()).collect()
-        };
-        let outdated = |row: &ReplicaView| {
-            let service = app.spec.services.iter().find(|service| service.name == row.service)?;
-            let generation = row.generation.filter(|generation| match &row.cluster {
-                Some(cluster) => !app.is_up_to_date_in(service, cluster, *generation),
-                None => !app.is_up_to_date(service, *generation),
-            })?;
-            Some((row.service.clone(), generation))
-        };
-        let services = || app.spec.services.iter();
-        let changed = || services().filter(|service| service.spec.generation == app.generation);
-        let is_restored = |earlier: &u64| changed().all(|service| app.is_up_to_date(service, *earlier));
-        let keeps_workloads = changed().next().is_none();
-        let mut earlier = (app.generation.saturating_sub(RESTORED_AMONG).max(1)..app.generation).rev();
-        Self {
-            keeps_workloads,
-            restored: if keeps_workloads { None } else { repeated.or_else(|| earlier.find(is_restored)) },
-            stalled: services().find_map(|service| Some((service.name.clone(), app.stalled(&service.name)?))),
-            may_wait: services()
-                .filter(|service| service.spec.start_within().is_some())
-                .map(|service| service.name.clone())
-                .collect(),
-            jobs: services()
-                .filter(|service| service.spec.is_job() && service.spec.ends_run_on_failure())
-                .map(|service| service.name.clone())
-                .collect(),
-            outdated: rows.iter().filter_map(outdated).collect(),
-            awaits_data: replicas(&|_, replica| awaits_data(replica)),
-            awaits_wave: replicas(&|service, replica| awaits_wave(view, service, replica)),
-        }
-    }
-
-    pub(in crate::acm) fn count_awaiting_wave(&self) -> usize {
-        self.awaits_wave.len()
-    }
-
-    fn is_outdated(&self, row: &ReplicaView) -> bool {
-        row.generation.is_some_and(|generation| self.outdated.contains(&(row.service.clone(), generation)))
-    }
-}
-
 /// The origin of this member's knowledge of an application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::acm) enum Source {
+pub(in crate::acm) enum Origin {
     OwnHome,
-    /// Another home's answer, which lacks the state of rollouts.
+    /// Another home's answer, which lacks the reasons of waits.
     OtherHome,
-    /// A backup, because its home is not heard.
+    /// A backup, because its home is unreachable.
     Backup,
 }
 
@@ -140,347 +53,381 @@ pub(in crate::acm) enum Source {
 pub(in crate::acm) struct Circumstances<'a> {
     pub(in crate::acm) now: WallTime,
     pub(in crate::acm) lineage: &'a Lineage,
-    pub(in crate::acm) source: Source,
+    pub(in crate::acm) origin: Origin,
     pub(in crate::acm) hearing: &'a dyn Fn(&ClusterName) -> Hearing,
-    /// The time for which it has lacked replicas without gaining any.
+    /// Tells whether a copy's node or cluster is being drained.
+    pub(in crate::acm) is_draining: &'a dyn Fn(&ReplicaView) -> bool,
+    /// The time for which the application has made no progress.
     pub(in crate::acm) waited: Micros,
     pub(in crate::acm) before: Option<&'a AppState>,
 }
 
-/// The meaning of a replica that is not ready. The gravest sorts last.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Lack {
-    Passing,
-    Unheard,
-    Unplaced,
-    AwaitsData,
-    Broken,
-}
-
-/// Returns an application's state, and the time after which patience with one of its replicas ends.
-pub(in crate::acm) fn judge_app(
+/// Returns an application's state, and the time after which the next grace period ends.
+pub(in crate::acm) fn assess_app(
     view: &AppView,
     rows: &[ReplicaView],
     circumstances: &Circumstances<'_>,
 ) -> (AppState, Option<Micros>) {
     let now = circumstances.now;
     let is_deleting = view.phase == AppPhase::Deleting;
-    let wanted = view.replicas_wanted.saturating_sub(view.replicas_finished);
-    let failed_run = failed_run_of(view, rows, circumstances).filter(|_| !is_deleting);
-    let mut lacking =
-        if view.replicas_ready < wanted && !is_deleting { lacking_rows(rows) } else { Vec::new() };
-    // The failure of a job stands for all that its next runs go through.
-    lacking.retain(|row| failed_run.as_ref().is_none_or(|run| run.service != row.service));
-    let weighed: Vec<_> = lacking.iter().map(|row| (weigh(view, row, circumstances), *row)).collect();
-    let patience = weighed.iter().filter_map(|((_, patience), _)| *patience).min();
-    // Of equally grave replicas the first is named.
-    let worst = weighed.iter().rev().map(|((lack, _), row)| (*lack, *row)).max_by_key(|(lack, _)| *lack);
-    let is_progressing = holds(view, "Progressing");
-    let progress = || format!("{} of {} ready", view.replicas_ready, counted(wanted, "replica"));
-    let stop = stop_of(view, rows, circumstances.lineage);
-    // Only the copies tell of another home's rollout.
-    let is_rolling = circumstances.source != Source::OwnHome
-        && rows.iter().any(|row| row.ready && circumstances.lineage.is_outdated(row));
-    let broken_copy = rows.iter().find(|row| is_rolling && is_broken_new_copy(row, circumstances.lineage));
-    // A replica that is not ready has its own reason and patience.
-    let sourceless = explain_sources(view).filter(|_| worst.is_none());
-    let search = sourceless.as_ref().and_then(|_| search_for_sources(view, circumstances));
-    let (health, trouble, explanation) = match worst {
-        _ if is_deleting => (AppHealth::Changing, None, Some(plain("it is being deleted".to_owned()))),
-        // A stopped rollout is known trouble, whatever a silent site may hide.
-        _ if stop.is_some() => (AppHealth::Failed, Some(AppTrouble::Stopped), stop),
-        Some((Lack::Broken, row)) => (AppHealth::Short, Some(AppTrouble::Lacking), Some(explain(row))),
-        Some((Lack::Unplaced, row)) => (AppHealth::Short, Some(AppTrouble::Waiting), Some(explain(row))),
-        Some((Lack::AwaitsData, row)) => {
-            (AppHealth::Short, Some(AppTrouble::AwaitsData), Some(explain_data(row)))
-        }
-        _ if failed_run.is_some() => (
-            AppHealth::Failed,
-            Some(AppTrouble::RunFailed),
-            failed_run.as_deref().map(|run| explain_run(run, rows)),
-        ),
-        _ if broken_copy.is_some() => {
-            (AppHealth::Short, Some(AppTrouble::Lacking), broken_copy.map(explain_new_copy))
-        }
-        _ if search.is_some() => (AppHealth::Changing, None, Some(plain("it looks for sources".to_owned()))),
-        _ if sourceless.is_some() => (AppHealth::Short, Some(AppTrouble::Lacking), sourceless),
-        Some((Lack::Unheard, row)) => (AppHealth::Unknown, None, Some(explain_silence(row, circumstances))),
-        _ if is_rolling && circumstances.source == Source::Backup => (
-            AppHealth::Unknown,
-            None,
-            Some(plain("its home is not heard, and its rollout has not ended".to_owned())),
-        ),
-        _ if is_progressing || is_rolling => {
-            (AppHealth::Changing, None, Some(plain(format!("it replaces copies, with {}", progress()))))
-        }
-        _ if view.replicas_ready < wanted => {
-            (AppHealth::Changing, None, Some(plain(format!("it starts replicas, with {}", progress()))))
-        }
-        _ => (AppHealth::Well, None, None),
-    };
-    let state = AppState {
+    let deferred = rows.iter().filter(|row| row.reason == Some(StatusReason::Deferred)).count();
+    let idle = view.replicas_finished.saturating_add(u32::try_from(deferred).unwrap_or(u32::MAX));
+    let wanted = if is_deleting { 0 } else { view.replicas_wanted.saturating_sub(idle) };
+    let mut assessment = Assessment::new(view, rows, circumstances);
+    if !is_deleting {
+        assessment.check_rollouts();
+        assessment.check_jobs();
+        assessment.check_replicas(view.replicas_ready < wanted);
+        assessment.check_replacements();
+        assessment.check_conditions();
+    }
+    let is_progressing = view.progressing().is_some() || assessment.is_rolling();
+    let is_changing =
+        is_deleting || is_progressing || view.replicas_ready < wanted || assessment.grace.is_some();
+    let grace = assessment.grace;
+    let problems = assessment.into_problems();
+    let worst = problems.iter().find_map(|problem| problem.reason.health());
+    let health = worst.unwrap_or(if is_changing { AppHealth::Changing } else { AppHealth::Well });
+    let holds = |kind| Dated(condition(view, kind, ConditionStatus::True).is_some(), now);
+    let mut state = AppState {
         health,
-        trouble,
         since: now,
-        // A backup tells less than the home has told, so an old trouble may look like a new one.
-        is_found: circumstances.source == Source::Backup
-            && health != AppHealth::Well
-            && circumstances.before.is_none_or(|before| before.health != AppHealth::Well),
+        is_found: false,
         generation: view.generation,
         declared: view.replicas_wanted,
-        wanted: if is_deleting { 0 } else { wanted },
-        ready: if is_deleting { 0 } else { view.replicas_ready.min(wanted) },
+        wanted,
+        ready: view.replicas_ready.min(wanted),
         is_deleting,
         keeps_workloads: circumstances.lineage.keeps_workloads,
         is_outcome_awaited: health == AppHealth::Changing,
-        all_ready: Dated(holds(view, "Ready"), now),
-        all_placed: Dated(holds(view, "Placed"), now),
-        progressing: Dated(is_progressing, now),
-        explanation: explanation.map(Arc::new),
+        all_ready: holds("Ready"),
+        all_placed: holds("Placed"),
+        progressing: holds("Progressing"),
+        problems,
         rollback: rollback_of(view, circumstances).map(Arc::new),
-        failed_run,
-        impairment: impairment_of(view, now).filter(|_| !is_deleting).map(Arc::new),
         home: None,
     };
-    (state, patience.or(search))
-}
-
-fn impairment_of(view: &AppView, now: WallTime) -> Option<Impairment> {
-    let failing = |(part, kind): (Impaired, &str)| {
-        Some((
-            part,
-            view.conditions.iter().find(|it| it.kind == kind && it.status == ConditionStatus::False)?,
-        ))
-    };
-    let (part, condition) = [(Impaired::Services, SERVICES_REACHABLE), (Impaired::Scaling, SCALING_ACTIVE)]
-        .into_iter()
-        .find_map(failing)?;
-    let explanation = Explanation { detail: detail(&condition.message), ..plain(condition.reason.clone()) };
-    Some(Impairment { part, explanation, since: Some(now) })
-}
-
-fn explain_sources(view: &AppView) -> Option<Explanation> {
-    let condition = view
-        .conditions
-        .iter()
-        .find(|it| it.kind == SOURCES_AVAILABLE && it.status == ConditionStatus::False)?;
-    Some(Explanation { detail: detail(&condition.message), ..plain(LACKS_A_SOURCE.to_owned()) })
-}
-
-/// Returns the rest of the time in which a new service with `each: source` may still find its first source.
-fn search_for_sources(view: &AppView, circumstances: &Circumstances<'_>) -> Option<Micros> {
-    let has_none = view.conditions.iter().any(|it| it.kind == SOURCES_AVAILABLE && it.reason == "NoSource");
-    let was_short = circumstances.before.is_some_and(|before| before.health == AppHealth::Short);
-    (has_none && !was_short && circumstances.waited < UNREPORTED)
-        .then(|| UNREPORTED.saturating_sub(circumstances.waited))
-}
-
-fn holds(view: &AppView, kind: &str) -> bool {
-    view.conditions
-        .iter()
-        .any(|condition| condition.kind == kind && condition.status == ConditionStatus::True)
-}
-
-fn is_broken_new_copy(row: &ReplicaView, lineage: &Lineage) -> bool {
-    let is_broken =
-        row.phase == ReplicaPhase::Failed || (row.phase == ReplicaPhase::Starting && row.restarts > 0);
-    is_broken && row.generation.is_some() && !lineage.is_outdated(row)
-}
-
-/// Returns a job's failed run. It stands until that replica has a run that succeeds, or the application changes.
-fn failed_run_of(
-    view: &AppView,
-    rows: &[ReplicaView],
-    circumstances: &Circumstances<'_>,
-) -> Option<Arc<FailedRun>> {
-    let lineage = circumstances.lineage;
-    let before = circumstances.before.filter(|before| before.generation == view.generation);
-    let earlier = before.and_then(|before| before.failed_run.as_ref()).filter(|run| {
-        let own = || rows.iter().filter(|row| row.service == run.service && row.index == run.index);
-        // A scheduled job counts as finished before its first run in a cluster too, but has no node then.
-        let has_succeeded = |row: &ReplicaView| {
-            row.phase == ReplicaPhase::Finished && row.node.is_some() && Some(row.since) != run.at
-        };
-        own().next().is_some() && !own().any(has_succeeded)
-    });
-    let has_failed = |row: &&ReplicaView| {
-        row.phase == ReplicaPhase::Failed && lineage.jobs.contains(&row.service) && !lineage.is_outdated(row)
-    };
-    let failed = || rows.iter().filter(has_failed);
-    // A row without a report of its node has the time of the application's creation.
-    let Some(row) = failed().filter(|row| row.since != view.created_at).max_by_key(|row| row.since) else {
-        let unreported = |row: &ReplicaView| FailedRun {
-            service: row.service.clone(),
-            index: row.index,
-            at: None,
-            detail: None,
-        };
-        return earlier.cloned().or_else(|| failed().next().map(unreported).map(Arc::new));
-    };
-    // The message of a scheduled job begins with the time of its next run.
-    let reason = match row.next_run_at {
-        Some(_) => row.message.split_once("; ").map_or("", |(_, reason)| reason),
-        None => &row.message,
-    };
-    let run = FailedRun {
-        service: row.service.clone(),
-        index: row.index,
-        at: Some(row.since),
-        detail: detail(reason),
-    };
-    Some(Arc::new(run))
-}
-
-/// Returns the first row of each replica that has neither a ready copy nor finished, and is not just being added.
-fn lacking_rows(rows: &[ReplicaView]) -> Vec<&ReplicaView> {
-    let is_served = |row: &&ReplicaView| row.ready || row.scaling_up || row.phase == ReplicaPhase::Finished;
-    let mut seen: BTreeSet<_> = rows.iter().filter(is_served).map(|row| (&row.service, row.index)).collect();
-    rows.iter().filter(|row| seen.insert((&row.service, row.index))).collect()
-}
-
-/// Returns the meaning of a replica that is not ready, and the time after which that changes by itself.
-fn weigh(view: &AppView, row: &ReplicaView, circumstances: &Circumstances<'_>) -> (Lack, Option<Micros>) {
-    use ReplicaPhase as P;
-    let hearing = row.cluster.as_ref().map_or(Hearing::Led, circumstances.hearing);
-    let lineage = circumstances.lineage;
-    let key = (row.service.clone(), row.index);
-    let (meanwhile, patience, at_last) = match (hearing, row.phase) {
-        (Hearing::Silent, _) => return (Lack::Unheard, None),
-        // Only a home chooses a cluster, and a copy that it has set aside may still run.
-        (_, P::Pending) if row.cluster.is_none() && circumstances.source == Source::Backup => {
-            return (Lack::Unheard, None);
-        }
-        (Hearing::Leaderless, P::Lost | P::Unknown) => (Lack::Unheard, UNREPORTED, Lack::Broken),
-        // The change of a job has ended the failure of its earlier version.
-        (_, P::Failed) if lineage.jobs.contains(&row.service) => return (Lack::Passing, None),
-        (_, P::Lost | P::Failed) => return (Lack::Broken, None),
-        (_, P::Starting) if row.restarts > 0 => return (Lack::Broken, None),
-        (_, P::Pending) if lineage.awaits_data.contains(&key) => (Lack::Passing, REFUSED, Lack::AwaitsData),
-        (_, P::Pending) if lineage.may_wait.contains(&row.service) || lineage.awaits_wave.contains(&key) => {
-            return (Lack::Passing, None);
-        }
-        (_, P::Pending) if row.message != ASKING_FOR_BIDS => (Lack::Passing, REFUSED, Lack::Unplaced),
-        (_, P::Pending | P::Reserving) => (Lack::Passing, PLACING, Lack::Unplaced),
-        (_, P::Unknown) => (Lack::Passing, UNREPORTED, Lack::Broken),
-        (_, P::Starting) if !row.message.is_empty() => (Lack::Passing, PLACING, Lack::Broken),
-        _ => (Lack::Passing, STARTING, Lack::Broken),
-    };
-    // An application that is short stays so while it recovers, or each retry would be two changes.
-    let is_short =
-        |before: &AppState| before.health == AppHealth::Short && before.generation == view.generation;
-    if circumstances.waited >= patience || circumstances.before.is_some_and(is_short) {
-        (at_last, None)
-    } else {
-        (meanwhile, Some(patience.saturating_sub(circumstances.waited)))
+    // A backup tells less than the home has told, so an old problem may look like a new one.
+    if circumstances.origin == Origin::Backup
+        && circumstances.before.is_none_or(|before| before.health != AppHealth::Well)
+    {
+        state.mark_found();
     }
+    (state, grace)
 }
 
-fn shortened(text: String) -> String {
-    let is_long = text.chars().nth(MESSAGE_CHARS_MAX).is_some();
-    if is_long { text.chars().take(MESSAGE_CHARS_MAX).chain(['…']).collect() } else { text }
-}
-
-fn plain(message: String) -> Explanation {
-    Explanation { message: shortened(message), detail: None, replica: None }
-}
-
-fn detail(reason: &str) -> Option<String> {
-    // The log keeps the words while nothing changes, but the age of a stale source grows.
-    (!reason.is_empty()).then(|| shortened(reason.replace(": last data ", ": last data at least ")))
-}
-
-fn name_of(row: &ReplicaView) -> String {
-    format!("{}-{}", row.service, row.index)
-}
-
-fn explain_data(row: &ReplicaView) -> Explanation {
-    Explanation { detail: detail(&row.message), ..plain(format!("{} cannot start elsewhere", name_of(row))) }
-}
-
-fn explain_run(run: &FailedRun, rows: &[ReplicaView]) -> Explanation {
-    let with_log =
-        rows.iter().find(|row| row.service == run.service && row.index == run.index && row.node.is_some());
-    Explanation {
-        message: "its last run has failed".to_owned(),
-        detail: run.detail.clone(),
-        replica: with_log.map(name_of),
-    }
-}
-
-fn explain_new_copy(row: &ReplicaView) -> Explanation {
-    let copy = explain(row);
-    Explanation { message: format!("the new copy of {}", copy.message), ..copy }
-}
-
-fn explain_silence(row: &ReplicaView, circumstances: &Circumstances<'_>) -> Explanation {
-    let Some(cluster) = &row.cluster else {
-        return plain(format!("{} has no known cluster, and its home is not heard", name_of(row)));
-    };
-    let silent = match (circumstances.hearing)(cluster) {
-        Hearing::Leaderless => "whose lead",
-        Hearing::Led | Hearing::Silent => "which",
-    };
-    plain(format!("{} is in cluster {cluster}, {silent} is not heard", name_of(row)))
-}
-
-fn explain(row: &ReplicaView) -> Explanation {
-    use ReplicaPhase as P;
-    // The messages of other phases have ages, times and numbers of mandates.
-    let has_reason = matches!(row.phase, P::Pending | P::Starting | P::Failed) && row.next_run_at.is_none();
-    let node = row.cluster.as_ref().zip(row.node.as_ref());
-    let node = node.map_or_else(|| "its node".to_owned(), |(cluster, node)| format!("node {cluster}/{node}"));
-    let rest = match row.phase {
-        P::Lost => format!("is on {node}, which is not heard"),
-        P::Failed => "has failed".to_owned(),
-        P::Pending | P::Reserving => "has no place".to_owned(),
-        P::Unknown => format!("is not reported by {node}"),
-        P::Stopping => "is still stopping".to_owned(),
-        _ if row.restarts > 0 => "keeps ending".to_owned(),
-        _ => "is not ready".to_owned(),
-    };
-    let has_log = matches!(row.phase, P::Starting | P::Failed) && row.node.is_some();
-    Explanation {
-        message: format!("{} {rest}", name_of(row)),
-        detail: detail(&row.message).filter(|_| has_reason),
-        replica: has_log.then(|| name_of(row)),
-    }
-}
-
-/// Returns the reason why a rollout has stopped, if one has.
-fn stop_of(view: &AppView, rows: &[ReplicaView], lineage: &Lineage) -> Option<Explanation> {
-    let unready = || rows.iter().filter(|row| !row.ready);
-    if let Some(rollout) = view.rollouts.iter().find(|rollout| rollout.phase == RolloutPhase::Stopped) {
-        let is_new =
-            |row: &&ReplicaView| row.service == rollout.service && row.generation >= Some(rollout.generation);
-        return Some(match unready().find(is_new).map(explain) {
-            Some(copy) => {
-                Explanation { message: shortened(format!("{}; {}", rollout.message, copy.message)), ..copy }
-            }
-            None => plain(rollout.message.clone()),
-        });
-    }
-    let (service, index) = lineage.stalled.as_ref()?;
-    let row = unready().find(|row| row.service == *service && row.index == *index);
-    Some(row.map_or_else(|| plain(format!("the new copy of {service}-{index} is not ready")), explain))
+fn condition<'a>(view: &'a AppView, kind: &str, status: ConditionStatus) -> Option<&'a Condition> {
+    view.conditions.iter().find(|condition| condition.kind == kind && condition.status == status)
 }
 
 fn rollback_of(view: &AppView, circumstances: &Circumstances<'_>) -> Option<Rollback> {
     let at = Some(circumstances.now);
     let automatic = view.rolled_back.as_ref().map(|rollback| Rollback {
         restored: rollback.restored_generation,
-        failure: Some(shortened(rollback.reason.clone())),
+        failure: problems::evidence(&rollback.reason),
         at,
     });
     automatic.or_else(|| Some(Rollback { restored: circumstances.lineage.restored?, failure: None, at }))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn kept_age_of_a_stale_source_is_a_lower_bound() {
-        let kept = detail("press/7 on n: last data 10 s ago, 6 s allowed").unwrap();
-        assert_eq!(kept, "press/7 on n: last data at least 10 s ago, 6 s allowed");
+/// Returns the failure that a copy shows, as opposed to being slow.
+fn failure_of(row: &ReplicaView) -> Option<StatusReason> {
+    match (row.phase, row.reason) {
+        (_, Some(StatusReason::ImageUnavailable | StatusReason::CannotStart)) => row.reason,
+        (ReplicaPhase::Failed, _) => Some(StatusReason::ReplicaFailed),
+        (ReplicaPhase::Starting, _) if row.restarts > 0 => Some(StatusReason::CrashLoop),
+        _ => None,
     }
+}
+
+/// The problems that have been found so far.
+struct Assessment<'a> {
+    view: &'a AppView,
+    rows: &'a [ReplicaView],
+    circumstances: &'a Circumstances<'a>,
+    key: AppKey,
+    problems: Vec<Problem>,
+    /// The affected replicas by reason and service. Each group becomes one problem.
+    replicas: BTreeMap<(StatusReason, &'a ServiceName), Vec<&'a ReplicaView>>,
+    /// The rest of the shortest grace period that is running.
+    grace: Option<Micros>,
+}
+
+impl<'a> Assessment<'a> {
+    fn new(view: &'a AppView, rows: &'a [ReplicaView], circumstances: &'a Circumstances<'a>) -> Self {
+        let key = AppKey { namespace: view.namespace.clone(), name: view.name.clone() };
+        Self { view, rows, circumstances, key, problems: Vec::new(), replicas: BTreeMap::new(), grace: None }
+    }
+
+    fn into_problems(mut self) -> Problems {
+        for ((reason, _), rows) in &self.replicas {
+            self.problems.extend(problems::of_replicas(&self.key, *reason, rows));
+        }
+        for problem in self.problems.iter_mut().filter(|problem| problem.reason != StatusReason::JobFailed) {
+            problem.since = Some(self.circumstances.now);
+        }
+        Problems::new(self.problems)
+    }
+
+    fn add(&mut self, reason: StatusReason, row: &'a ReplicaView) {
+        self.replicas.entry((reason, &row.service)).or_default().push(row);
+    }
+
+    fn has(&self, reason: StatusReason, service: &ServiceName) -> bool {
+        self.problems.iter().any(|it| it.reason == reason && it.service.as_ref() == Some(service))
+    }
+
+    /// Returns the problems that the application had before, in the same generation.
+    fn earlier_problems(&self) -> impl Iterator<Item = &'a Problem> + use<'a> {
+        let before = self.circumstances.before.filter(|before| before.generation == self.view.generation);
+        before.into_iter().flat_map(|before| before.problems.iter())
+    }
+
+    /// Returns `true` if a reason has outlasted its grace period, and otherwise notes the end of that period.
+    fn has_lasted(&mut self, reason: StatusReason, service: Option<&ServiceName>, grace: Micros) -> bool {
+        // A degraded service stays so while it recovers, or each retry would be two changes.
+        let is_degraded = |reason: StatusReason| reason.health() == Some(AppHealth::Short);
+        let goes_on = |earlier: &Problem| {
+            earlier.service.as_ref() == service
+                && (earlier.reason == reason || (is_degraded(earlier.reason) && is_degraded(reason)))
+        };
+        let rest = grace.saturating_sub(self.circumstances.waited);
+        if rest == Micros::ZERO || self.earlier_problems().any(goes_on) {
+            return true;
+        }
+        self.grace = Some(self.grace.map_or(rest, |shortest| shortest.min(rest)));
+        false
+    }
+
+    /// Returns `true` if outdated copies of another home serve. Only they tell of its rollout.
+    fn is_rolling(&self) -> bool {
+        self.circumstances.origin != Origin::OwnHome
+            && self.rows.iter().any(|row| row.ready && self.circumstances.lineage.is_outdated(row))
+    }
+
+    fn is_unready_new_copy(&self, row: &ReplicaView) -> bool {
+        !row.ready
+            && row.generation.is_some()
+            && matches!(row.phase, ReplicaPhase::Starting | ReplicaPhase::Failed)
+            && !self.circumstances.lineage.is_outdated(row)
+    }
+
+    fn check_rollouts(&mut self) {
+        let view = self.view;
+        let in_waves = || view.rollouts.iter().filter(|rollout| rollout.phase == RolloutPhase::Stopped);
+        let failed = self.circumstances.lineage.failed_versions.iter();
+        let services: BTreeSet<_> = in_waves().map(|rollout| &rollout.service).chain(failed).collect();
+        for service in services {
+            let waves = in_waves().find(|rollout| rollout.service == *service);
+            let own = self.rows.iter().filter(|row| row.service == *service);
+            let copy =
+                own.filter(|row| self.is_unready_new_copy(row)).max_by_key(|row| failure_of(row).is_some());
+            // The home counts a version as stalled after seconds, but a slow start is no failure yet.
+            let grace = match copy {
+                Some(row) if waves.is_none() && failure_of(row).is_none() => starting_grace(row),
+                _ => Micros::ZERO,
+            };
+            if self.has_lasted(StatusReason::RolloutStopped, Some(service), grace) {
+                let copy = copy.map(|row| (row, failure_of(row).unwrap_or(StatusReason::NotReady)));
+                self.problems.push(problems::stopped_rollout(&self.key, service, waves, copy));
+            }
+        }
+        if self.circumstances.origin == Origin::Backup && self.is_rolling() && self.problems.is_empty() {
+            self.problems.push(problems::unreachable_home(&self.key));
+        }
+    }
+
+    /// Finds each job's last failed run. It stands until that replica has a run that succeeds, or the application
+    /// changes, although the rows forget it at the next run.
+    fn check_jobs(&mut self) {
+        let lineage = self.circumstances.lineage;
+        for job in &lineage.jobs {
+            let own = || self.rows.iter().filter(|row| row.service == *job);
+            let failed =
+                || own().filter(|row| row.phase == ReplicaPhase::Failed && !lineage.is_outdated(row));
+            let stands = |earlier: &&Problem| {
+                let replica = || own().filter(|row| Some(row.index) == earlier.index);
+                // A scheduled job counts as finished before its first run in a cluster too, but has no node then.
+                let has_succeeded = |row: &ReplicaView| {
+                    row.phase == ReplicaPhase::Finished
+                        && row.node.is_some()
+                        && Some(row.since) != earlier.since
+                };
+                (earlier.reason, earlier.service.as_ref()) == (StatusReason::JobFailed, Some(job))
+                    && replica().next().is_some()
+                    && !replica().any(has_succeeded)
+            };
+            // A row without a report of its node has the time of the application's creation.
+            let reported =
+                failed().filter(|row| row.since != self.view.created_at).max_by_key(|row| row.since);
+            let problem = match reported {
+                Some(row) => Some(Problem { since: Some(row.since), ..problems::failed_run(&self.key, row) }),
+                None => self.earlier_problems().find(stands).cloned(),
+            };
+            let unreported = || failed().next().map(|row| problems::failed_run(&self.key, row));
+            self.problems.extend(problem.or_else(unreported));
+        }
+    }
+
+    fn check_replicas(&mut self, lacks_replicas: bool) {
+        let is_served =
+            |row: &&ReplicaView| row.ready || row.scaling_up || row.phase == ReplicaPhase::Finished;
+        let mut seen: BTreeSet<_> =
+            self.rows.iter().filter(is_served).map(|row| (&row.service, row.index)).collect();
+        let is_rolling = self.is_rolling();
+        for row in self.rows {
+            if row.without_source.is_some() && row.phase != ReplicaPhase::Pending {
+                self.add(StatusReason::SourceLost, row);
+            }
+            let reason = if row.ready {
+                self.doubt_about(row)
+            } else if self.is_explained(row) {
+                None
+            } else if lacks_replicas && seen.insert((&row.service, row.index)) {
+                self.diagnose(row)
+            } else if is_rolling && self.is_unready_new_copy(row) {
+                // Its home may have died before it noticed the stall.
+                failure_of(row)
+            } else {
+                None
+            };
+            if let Some(reason) = reason {
+                self.add(reason, row);
+            }
+        }
+    }
+
+    /// Returns `true` if a failed run or a stopped rollout already stands for a copy that is not ready.
+    fn is_explained(&self, row: &ReplicaView) -> bool {
+        self.has(StatusReason::JobFailed, &row.service)
+            || (self.has(StatusReason::RolloutStopped, &row.service) && self.is_unready_new_copy(row))
+    }
+
+    fn hearing_of(&self, row: &ReplicaView) -> Hearing {
+        row.cluster.as_ref().map_or(Hearing::Led, self.circumstances.hearing)
+    }
+
+    /// Returns the input that is missing to call a ready replica healthy.
+    fn doubt_about(&self, row: &ReplicaView) -> Option<StatusReason> {
+        match row.reason? {
+            StatusReason::SourceUnknown => Some(StatusReason::SourceUnknown),
+            StatusReason::ReportedByLeader if self.hearing_of(row) == Hearing::Silent => {
+                Some(StatusReason::ClusterUnreachable)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the problem of a replica that has no ready copy, unless it waits on purpose or within a grace period.
+    fn diagnose(&mut self, row: &ReplicaView) -> Option<StatusReason> {
+        use {ReplicaPhase as P, StatusReason as R};
+        let Circumstances { lineage, origin, .. } = *self.circumstances;
+        let hearing = self.hearing_of(row);
+        let (reason, grace) = match (row.phase, row.reason) {
+            (_, reason) if hearing == Hearing::Silent || reason == Some(R::ClusterUnreachable) => {
+                return Some(R::ClusterUnreachable);
+            }
+            // Only a home chooses a cluster, and a copy that it has set aside may still run.
+            (P::Pending, _) if row.cluster.is_none() && origin == Origin::Backup => {
+                return Some(R::HomeUnreachable);
+            }
+            (P::Lost | P::Unknown, _) if hearing == Hearing::Leaderless => {
+                let is_lost = self.has_lasted(R::NodeUnreachable, Some(&row.service), UNREPORTED);
+                return Some(if is_lost { R::NodeUnreachable } else { R::NoLeader });
+            }
+            (P::Lost, _) => return Some(R::NodeUnreachable),
+            // The change of a job has ended the failure of its earlier version.
+            (P::Failed, _) if lineage.jobs.contains(&row.service) => return None,
+            (P::Failed, _) => return failure_of(row),
+            (P::Starting, _) if row.restarts > 0 => return failure_of(row),
+            (P::Pending, Some(R::Deferred | R::WaitingForWave)) => return None,
+            // Another home does not tell why its replica waits.
+            (P::Pending, _) if origin != Origin::OwnHome && lineage.may_wait.contains(&row.service) => {
+                return None;
+            }
+            (P::Pending, Some(R::Scheduling)) | (P::Reserving, _) => (R::Unschedulable, PLACING),
+            (P::Pending, reason) => (reason.unwrap_or(R::Unschedulable), REFUSED),
+            (P::Unknown, _) => (R::NotReported, UNREPORTED),
+            (P::Stopping, _) => (R::StillStopping, STARTING),
+            (P::Starting | P::Running | P::Finished, _) => {
+                (failure_of(row).unwrap_or(R::NotReady), starting_grace(row))
+            }
+        };
+        self.has_lasted(reason, Some(&row.service), grace).then_some(reason)
+    }
+
+    /// Finds the serving copies that should be replaced, for a drain or an update, and are not.
+    fn check_replacements(&mut self) {
+        let Circumstances { lineage, origin, is_draining, .. } = *self.circumstances;
+        // A leader begins a move at once if it can, and another home does not tell why it waits.
+        let is_stuck_elsewhere = origin != Origin::OwnHome
+            && self.rows.iter().all(|row| {
+                !matches!(
+                    row.phase,
+                    ReplicaPhase::Reserving | ReplicaPhase::Starting | ReplicaPhase::Stopping
+                )
+            });
+        for row in self.rows.iter().filter(|row| row.ready) {
+            // A job finishes its run on purpose.
+            if self.view.job_kind(&row.service).is_some()
+                || self.has(StatusReason::RolloutStopped, &row.service)
+            {
+                continue;
+            }
+            let is_slow_successor = |other: &ReplicaView| {
+                (&other.service, other.index) == (&row.service, row.index)
+                    && self.is_unready_new_copy(other)
+                    && failure_of(other).is_none()
+            };
+            let is_blocked = lineage.blocked.contains(&(row.service.clone(), row.index))
+                && !self.rows.iter().any(is_slow_successor);
+            let (reason, grace) = if is_draining(row) {
+                (
+                    StatusReason::DrainBlocked,
+                    if is_blocked || is_stuck_elsewhere { REFUSED } else { STARTING },
+                )
+            } else if row.reason == Some(StatusReason::ImageUnavailable) {
+                (StatusReason::ImageUnavailable, PLACING)
+            } else if is_blocked {
+                (StatusReason::ReplacementBlocked, UNREPORTED)
+            } else {
+                continue;
+            };
+            if self.has_lasted(reason, Some(&row.service), grace) {
+                self.add(reason, row);
+            }
+        }
+    }
+
+    /// Finds the problems that no replica shows.
+    fn check_conditions(&mut self) {
+        let view = self.view;
+        // A new service with `each: source` needs a moment to find its first source.
+        if let Some(sources) = condition(view, SOURCES_AVAILABLE, ConditionStatus::False)
+            && self.rows.iter().all(|row| row.without_source.is_none())
+            && self.has_lasted(StatusReason::SourceUnavailable, None, UNREPORTED)
+        {
+            self.problems.push(problems::of_app(
+                &self.key,
+                StatusReason::SourceUnavailable,
+                &sources.message,
+            ));
+        }
+        for (kind, reason) in [
+            (SERVICES_REACHABLE, StatusReason::ServiceUnreachable),
+            (SCALING_ACTIVE, StatusReason::ScalingImpaired),
+        ] {
+            if let Some(failing) = condition(view, kind, ConditionStatus::False) {
+                self.problems.push(problems::of_app(&self.key, reason, &failing.message));
+            }
+        }
+        if let Some(rollback) = &view.rolled_back {
+            self.problems.push(problems::of_app(&self.key, StatusReason::RolledBack, &rollback.reason));
+        }
+    }
+}
+
+/// Returns the grace period of a copy that is starting. It has a reason only if something holds it up.
+fn starting_grace(row: &ReplicaView) -> Micros {
+    if row.reason.is_none() { STARTING } else { PLACING }
 }

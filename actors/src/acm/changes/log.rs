@@ -9,15 +9,19 @@
 
 use std::collections::BTreeMap;
 
+use codeco_api::feed::ClusterHealth;
 use codeco_api::feed::{Gap, SubjectKind};
+use codeco_protocol::api::ReplicaView;
 use codeco_protocol::ids::{ClusterName, Namespace, NodeName, ServiceName};
 use codeco_protocol::units::WallTime;
 use serde::{Deserialize, Serialize};
 
+use super::health::Hearing;
 use super::reading::Overview;
 use super::states::{
     AppKey, AppState, ClusterState, Figures, HubState, NodeKey, NodeState, ReplicaKey, ReplicaState,
 };
+use super::states::{ClusterTrouble, Upkeep};
 use super::table::{History, Order, Outcome, Row, State, Table, Turn, Voice};
 
 /// Maximum number of gaps. The log counts as begun at the end of the last one that is dropped.
@@ -133,6 +137,25 @@ impl ChangeLog {
     /// Returns the beginning of the last gap: the last time at which anything that is not heard since was heard.
     pub(in crate::acm) fn last_gap_from(&self) -> Option<WallTime> {
         self.span.gaps.last().map(|gap| gap.from)
+    }
+
+    /// Returns this member's contact with a cluster.
+    pub(in crate::acm) fn hearing(&self, cluster: &ClusterName) -> Hearing {
+        match self.clusters.confirmed(cluster).map(|state| (state.health, state.trouble)) {
+            None | Some((ClusterHealth::Silent | ClusterHealth::Unknown, _)) => Hearing::Silent,
+            Some((_, Some(ClusterTrouble::NoLead))) => Hearing::Leaderless,
+            Some(_) => Hearing::Led,
+        }
+    }
+
+    /// Returns `true` if a copy's node or cluster is being drained.
+    pub(in crate::acm) fn is_draining(&self, row: &ReplicaView) -> bool {
+        let Some((cluster, name)) = row.cluster.clone().zip(row.node.clone()) else { return false };
+        self.clusters.get(&cluster).is_some_and(|state| state.drained_since.is_some())
+            || self
+                .nodes
+                .get(&NodeKey { cluster, name })
+                .is_some_and(|state| state.upkeep == Upkeep::Draining)
     }
 
     fn advance(&mut self) {

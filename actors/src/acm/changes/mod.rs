@@ -4,7 +4,8 @@
 //! | file | concept |
 //! |---|---|
 //! | `states` | the state of each kind of object |
-//! | `health` | the health of an application, from its API views |
+//! | `health`, `lineage` | the one assessment of an application, from its API views and its versions |
+//! | `problems`, `advice` | the sentence and the next step for each problem |
 //! | `table` | the objects of one kind, and the rings of their changes |
 //! | `log` | the pure core: all tables, the gaps, and the version that streams follow |
 //! | `reading`, `attention`, `wording` | its answers, and their sentences |
@@ -19,10 +20,13 @@
 //! cannot evict a cluster's. After a crash, the gap starts up to 10 s early on a hub, and up to 10 minutes
 //! early on an agent, which writes less often to spare flash storage.
 
+mod advice;
 mod attention;
 mod health;
 mod home_watch;
+mod lineage;
 mod log;
+mod problems;
 mod reading;
 mod report;
 mod shared;
@@ -33,8 +37,10 @@ mod table;
 mod tests;
 mod wording;
 
-pub(super) use health::{Circumstances, Hearing, Lineage, REFUSED, Source, judge_app};
+pub(super) use advice::revert_in_object;
+pub(super) use health::{Circumstances, Hearing, Origin, REFUSED, assess_app};
 pub(super) use home_watch::{HomeNews, HomeWatch};
+pub(super) use lineage::Lineage;
 pub(super) use log::ChangeLog;
 pub(super) use reading::Reading;
 pub(super) use report::{ClusterQuery, ClusterReport};

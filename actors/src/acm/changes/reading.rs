@@ -11,12 +11,12 @@ use codeco_protocol::api::{NodeStatus, ReplicaPhase};
 use codeco_protocol::ids::{ClusterName, Namespace};
 use codeco_protocol::units::WallTime;
 
-use super::attention::attention;
+use super::attention::{attention, problems_of};
 use super::log::ChangeLog;
 use super::report::ClusterReport;
-use super::states::{AppState, AppTrouble, ClusterState, Figures, HubState, NodeState, ReplicaState, Tense};
+use super::states::{AppState, ClusterState, Figures, HubState, NodeState, ReplicaState, Tense};
 use super::table::{History, Row, Selection, State};
-use super::wording::cluster_trouble;
+use super::wording::{activity, cluster_trouble};
 
 /// Number of changes in a summary.
 const LATEST: usize = 20;
@@ -24,7 +24,7 @@ const LATEST: usize = 20;
 const UPDATE_CHANGES_MAX: usize = if cfg!(test) { 24 } else { 500 };
 /// Maximum number of overviews that are kept for one version.
 const OVERVIEWS_MAX: usize = 64;
-const NOT_HEARD_YET: &str = "has not been heard since this member started";
+const NOT_HEARD_YET: &str = "has not reported since this member started";
 
 /// The subject of a question to the log.
 #[derive(Clone, Copy)]
@@ -82,7 +82,7 @@ fn cluster_health(row: &Row<'_, ClusterState>) -> ClusterHealth {
     if is_in_doubt(row) { ClusterHealth::Unknown } else { row.state.health }
 }
 
-fn app_health(row: &Row<'_, AppState>) -> AppHealth {
+pub(super) fn app_health(row: &Row<'_, AppState>) -> AppHealth {
     if is_in_doubt(row) { AppHealth::Unknown } else { row.state.health }
 }
 
@@ -373,6 +373,7 @@ impl ChangeLog {
             cluster: row.key.cluster.clone(),
             node: row.key.node.clone(),
             phase: if is_in_doubt(row) { ReplicaPhase::Unknown } else { row.state.phase },
+            restarting: row.state.is_restarting,
             since: Some(row.state.since).filter(|_| !is_in_doubt(row)),
         };
         let replicas = self.replicas_in(reading);
@@ -411,8 +412,8 @@ fn cell(row: &Row<'_, ClusterState>, figures: Option<&Figures>) -> ClusterCell {
 
 fn app_row(row: &Row<'_, AppState>, tense: Tense) -> AppRow {
     let state = row.state;
-    let prefix = if state.trouble == Some(AppTrouble::Stopped) { "its rollout has stopped: " } else { "" };
-    let explanation = state.explanation.as_ref().map(|it| format!("{prefix}{}", it.text(tense)));
+    let problems = if is_in_doubt(row) { Vec::new() } else { problems_of(row, tense) };
+    let explanation = problems.first().map(ToString::to_string).or_else(|| activity(state));
     AppRow {
         namespace: row.key.namespace.clone(),
         name: row.key.name.clone(),
@@ -422,6 +423,7 @@ fn app_row(row: &Row<'_, AppState>, tense: Tense) -> AppRow {
         replicas_ready: if is_in_doubt(row) { 0 } else { state.ready },
         since: state.known_since().filter(|_| !is_in_doubt(row)),
         message: if is_in_doubt(row) { Some(format!("it {NOT_HEARD_YET}")) } else { explanation },
+        problems,
     }
 }
 

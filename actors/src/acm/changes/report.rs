@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use codeco_api::feed::{ChangeView, ChangesQuery, ClusterHealth};
-use codeco_protocol::api::ReplicaPhase;
 use codeco_protocol::ids::ClusterName;
 use codeco_protocol::units::WallTime;
 use serde::{Deserialize, Serialize};
@@ -170,7 +169,7 @@ impl ChangeLog {
             self.set_node(now, &key, Some(state), Voice::Quiet);
         }
         for key in copies {
-            let state = ReplicaState { phase: ReplicaPhase::Unknown, since: now };
+            let state = ReplicaState::unknown(now);
             self.set_replica(now, key, Some(state), Voice::Quiet);
         }
     }

@@ -1,6 +1,6 @@
 //! The log of changes as the actors and requests of a process share it. It outlasts their restarts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use codeco_api::feed::STREAMS_MAX;
@@ -12,6 +12,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Semaphore, watch};
 
 use super::log::{ChangeLog, Keeper};
+use super::reading::app_health;
 use super::states::AppKey;
 use super::store::Store;
 use super::table::{Order, Verb};
@@ -108,13 +109,29 @@ impl Changes {
     }
 }
 
-/// Returns the metrics of a member's log of changes.
+/// Returns the metrics of a member's change log, with the health of its own applications.
 #[must_use]
 #[allow(clippy::cast_precision_loss)]
-pub fn change_metrics(member: &Member) -> [Metric; 2] {
+pub fn change_metrics(member: &Member) -> [Metric; 4] {
     let changes = Changes::of(member);
     let open = STREAMS_MAX - changes.stream_places.available_permits();
     let log = changes.log();
     let dropped = log.histories().map(|it| (vec![("kind", it.kind().to_owned())], it.dropped() as f64));
-    [catalog::API_WATCH_STREAMS.value(open as f64), catalog::CHANGES_DROPPED.with(dropped.into())]
+    let mut healths = Vec::new();
+    let mut problems = Vec::new();
+    for row in log.apps.iter().filter(|row| row.state.home.is_none() && changes.is_kept()) {
+        let sample = |label, value| {
+            let app = [("app_namespace", row.key.namespace.to_string()), ("app", row.key.name.to_string())];
+            (app.into_iter().chain([(label, value)]).collect(), 1.0)
+        };
+        healths.push(sample("health", app_health(&row).label().to_owned()));
+        let reasons: BTreeSet<_> = row.state.problems.iter().map(|problem| problem.reason).collect();
+        problems.extend(reasons.into_iter().map(|reason| sample("reason", reason.to_string())));
+    }
+    [
+        catalog::API_WATCH_STREAMS.value(open as f64),
+        catalog::CHANGES_DROPPED.with(dropped.into()),
+        catalog::APP_HEALTH.with(healths),
+        catalog::APP_PROBLEM.with(problems),
+    ]
 }

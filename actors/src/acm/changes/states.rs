@@ -6,11 +6,13 @@
 use std::sync::Arc;
 
 use codeco_api::feed::{AppHealth, ClusterHealth, Subject, SubjectKind};
-use codeco_protocol::api::{NodeStatus, ReplicaPhase};
+use codeco_protocol::api::{NodeStatus, ObjectView, Problem, ReplicaPhase, StatusReason};
 use codeco_protocol::ids::{AppName, ClusterName, MemberId, Namespace, NodeName, ServiceName};
 use codeco_protocol::units::WallTime;
 use serde::{Deserialize, Serialize};
 
+use super::advice::advise;
+use super::problems::{Problems, unreachable_home};
 use super::table::{State, Step};
 use super::wording::{self, Telling};
 
@@ -203,56 +205,11 @@ pub(in crate::acm) struct AppKey {
     pub(in crate::acm) name: AppName,
 }
 
-/// The reason why an application needs an operator.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::acm) enum AppTrouble {
-    /// Its rollout has stopped.
-    Stopped,
-    /// A replica has failed, is lost, or does not become ready.
-    Lacking,
-    /// A replica finds no place.
-    Waiting,
-    /// A replica waits for the node that has its data.
-    AwaitsData,
-    /// The last run of a job has failed.
-    RunFailed,
-}
-
-/// A job's last run, which has failed. It is kept because the job's rows forget it at the next run, or after a move.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::acm) struct FailedRun {
-    pub(super) service: ServiceName,
-    pub(super) index: u32,
-    /// The time of the failure, if a node has reported it.
-    pub(super) at: Option<WallTime>,
-    pub(super) detail: Option<String>,
-}
-
-/// The explanation of a health other than `Well`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::acm) struct Explanation {
-    pub(super) message: String,
-    /// The words of a node or a home. They change without a record, so the past has none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) detail: Option<String>,
-    /// The replica whose log may say more, as `SERVICE-INDEX`.
-    pub(super) replica: Option<String>,
-}
-
 /// The time that an answer describes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tense {
     Present,
     Past,
-}
-
-impl Explanation {
-    pub(super) fn text(&self, tense: Tense) -> String {
-        match self.detail.as_ref().filter(|_| tense == Tense::Present) {
-            Some(detail) => format!("{}: {detail}", self.message),
-            None => self.message.clone(),
-        }
-    }
 }
 
 /// The rollback that has made an application's present generation.
@@ -263,25 +220,6 @@ pub(in crate::acm) struct Rollback {
     pub(super) failure: Option<String>,
     /// `None` if it was done before this member looked.
     pub(in crate::acm) at: Option<WallTime>,
-}
-
-/// The part of an application that is impaired.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(in crate::acm) enum Impaired {
-    #[default]
-    Scaling,
-    Services,
-}
-
-/// A problem that an application can have while all its replicas are ready.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::acm) struct Impairment {
-    #[serde(default)]
-    pub(super) part: Impaired,
-    /// The reason of the condition that is false, with its message as the detail.
-    pub(super) explanation: Explanation,
-    /// `None` if it has begun before this member looked.
-    pub(super) since: Option<WallTime>,
 }
 
 /// The status of one of an application's conditions, and the time since which it has it.
@@ -299,8 +237,6 @@ impl Dated {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::acm) struct AppState {
     pub(in crate::acm) health: AppHealth,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) trouble: Option<AppTrouble>,
     pub(in crate::acm) since: WallTime,
     /// True if `since` is only the time at which this member has found it so.
     #[serde(default)]
@@ -319,14 +255,10 @@ pub(in crate::acm) struct AppState {
     pub(in crate::acm) all_ready: Dated,
     pub(in crate::acm) all_placed: Dated,
     pub(in crate::acm) progressing: Dated,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) explanation: Option<Arc<Explanation>>,
+    #[serde(flatten)]
+    pub(super) problems: Problems,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::acm) rollback: Option<Arc<Rollback>>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) failed_run: Option<Arc<FailedRun>>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) impairment: Option<Arc<Impairment>>,
     /// Its home, if that is another member. It is boxed because few applications have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::acm) home: Option<Box<MemberId>>,
@@ -335,35 +267,42 @@ pub(in crate::acm) struct AppState {
 impl AppState {
     /// Returns the time since which it has its health for its present reason, if that is known.
     pub(in crate::acm) fn known_since(&self) -> Option<WallTime> {
-        let failed_run = self.failed_run.as_ref().filter(|_| self.trouble == Some(AppTrouble::RunFailed));
-        failed_run.and_then(|run| run.at).or((!self.is_found).then_some(self.since))
+        let failed_run = self.problems.first().filter(|problem| problem.reason == StatusReason::JobFailed);
+        failed_run.and_then(|run| run.since).or((!self.is_found).then_some(self.since))
+    }
+
+    /// Returns the problem that decides its health, if one does.
+    pub(super) fn worst_problem(&self) -> Option<&Problem> {
+        self.problems.iter().find(|problem| problem.reason.health().is_some())
+    }
+
+    /// Returns its problems with their next steps. `object` is the Kubernetes object that owns it.
+    pub(in crate::acm) fn advised_problems(&self, key: &AppKey, object: Option<&ObjectView>) -> Vec<Problem> {
+        self.problems.iter().map(|problem| advise(problem, key, self, object)).collect()
     }
 
     /// Notes that this member has not seen how this state came about.
     pub(in crate::acm) fn mark_found(&mut self) {
         self.is_found = self.health != AppHealth::Well;
+        self.problems.forget_times();
         if let Some(rollback) = &mut self.rollback {
             Arc::make_mut(rollback).at = None;
         }
-        if let Some(impairment) = &mut self.impairment {
-            Arc::make_mut(impairment).since = None;
-        }
+    }
+
+    /// Gives the problems that it had `before` their earlier times.
+    pub(in crate::acm) fn keep_times_of(&mut self, before: &Self) {
+        self.problems.keep_times_of(&before.problems);
     }
 
     /// Returns this state for a time in which the application's home, another member, gives no answer.
-    pub(in crate::acm) fn out_of_reach(&self, now: WallTime) -> Self {
-        let explanation =
-            Explanation { message: "its home gives no answer".to_owned(), detail: None, replica: None };
-        Self {
-            health: AppHealth::Unknown,
-            trouble: None,
-            since: now,
-            is_found: false,
-            ready: 0,
-            explanation: Some(Arc::new(explanation)),
-            impairment: None,
-            ..self.clone()
-        }
+    pub(in crate::acm) fn out_of_reach(&self, key: &AppKey, now: WallTime) -> Self {
+        // A failed run stays, because no row may show it when the home answers again.
+        let failed_runs = self.problems.iter().filter(|problem| problem.reason == StatusReason::JobFailed);
+        let problems = Problems::new(failed_runs.cloned().chain([unreachable_home(key)]).collect());
+        let health =
+            problems.iter().find_map(|problem| problem.reason.health()).unwrap_or(AppHealth::Unknown);
+        Self { health, since: now, is_found: false, ready: 0, problems, ..self.clone() }
     }
 }
 
@@ -384,20 +323,26 @@ impl State for AppState {
     }
 
     fn is_well(&self) -> bool {
-        self.health == AppHealth::Well && self.trouble.is_none()
+        self.health == AppHealth::Well
     }
 
     fn follow(&mut self, before: &Self) {
         let is_new_rollout = self.health == AppHealth::Changing && self.generation != before.generation;
-        let is_same_spell = self.health == before.health && self.trouble == before.trouble;
+        let reason = |state: &Self| state.worst_problem().map(|problem| problem.reason);
+        let is_same_spell = self.health == before.health && reason(self) == reason(before);
         if is_same_spell && !is_new_rollout {
             self.since = before.since;
             self.is_found = before.is_found;
-        } else if self.trouble.is_some() && self.generation == before.generation {
-            // The trouble may have begun at any time while another home's application was out of sight.
-            self.is_found |=
-                before.is_found || (before.health == AppHealth::Unknown && before.home.is_some());
+        } else if matches!(self.health, AppHealth::Short | AppHealth::Failed)
+            && self.generation == before.generation
+        {
+            // The problem may have begun at any time while another home's application was out of sight.
+            if before.is_found || (before.health == AppHealth::Unknown && before.home.is_some()) {
+                self.is_found = true;
+                self.problems.forget_times();
+            }
         }
+        self.keep_times_of(before);
         let was_quiet =
             before.is_well() || (before.health == AppHealth::Changing && !before.is_outcome_awaited);
         self.is_outcome_awaited &= is_new_rollout || !was_quiet;
@@ -410,26 +355,11 @@ impl State for AppState {
         if self.rollback.as_ref().zip(before.rollback.as_ref()).is_some_and(is_same_rollback) {
             self.rollback.clone_from(&before.rollback);
         }
-        if let Some((new, old)) = self.impairment.as_mut().zip(before.impairment.as_ref()) {
-            Arc::make_mut(new).since = old.since;
-        }
     }
 
     fn is_reworded(&self, before: &Self) -> bool {
-        let is_same_but_for_detail = |(new, old): (&Arc<Explanation>, &Arc<Explanation>)| {
-            new.message == old.message && new.replica == old.replica
-        };
-        let has_same_reason = |(new, old): (&Arc<Impairment>, &Arc<Impairment>)| {
-            new.explanation.message == old.explanation.message
-        };
-        let mut as_before = self.clone();
-        if self.explanation.as_ref().zip(before.explanation.as_ref()).is_some_and(is_same_but_for_detail) {
-            as_before.explanation.clone_from(&before.explanation);
-        }
-        if self.impairment.as_ref().zip(before.impairment.as_ref()).is_some_and(has_same_reason) {
-            as_before.impairment.clone_from(&before.impairment);
-        }
-        as_before == *before
+        self.problems.without_details() == before.problems.without_details()
+            && Self { problems: before.problems.clone(), ..self.clone() } == *before
     }
 
     fn is_ordered(&self, before: &Self) -> bool {
@@ -450,16 +380,24 @@ pub(in crate::acm) struct ReplicaKey {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::acm) struct ReplicaState {
     pub(in crate::acm) phase: ReplicaPhase,
+    /// True if it is `Starting` after a crash.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_restarting: bool,
     pub(in crate::acm) since: WallTime,
 }
 
 impl ReplicaState {
     /// Returns the state of a copy whose node has dated its last change as `reported`. That counts only for the
     /// phases that a node brings about.
-    pub(in crate::acm) fn new(phase: ReplicaPhase, reported: WallTime, now: WallTime) -> Self {
+    pub(in crate::acm) fn new(phase: ReplicaPhase, restarts: u32, reported: WallTime, now: WallTime) -> Self {
         let is_reported =
             matches!(phase, ReplicaPhase::Running | ReplicaPhase::Finished | ReplicaPhase::Failed);
-        Self { phase, since: if is_reported && reported.0 > 0 { reported.min(now) } else { now } }
+        let since = if is_reported && reported.0 > 0 { reported.min(now) } else { now };
+        Self { phase, is_restarting: phase == ReplicaPhase::Starting && restarts > 0, since }
+    }
+
+    pub(in crate::acm) fn unknown(now: WallTime) -> Self {
+        Self { phase: ReplicaPhase::Unknown, is_restarting: false, since: now }
     }
 }
 

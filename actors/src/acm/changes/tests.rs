@@ -6,7 +6,7 @@ use std::path::Path;
 use codeco_api::feed::{
     AppHealth, AttentionCause, ChangesQuery, ClusterHealth, SubjectKind, SummaryView, UpdateView,
 };
-use codeco_protocol::api::{AppView, NodeStatus, ReplicaPhase, ReplicaView};
+use codeco_protocol::api::{AppView, NodeStatus, ReplicaPhase, ReplicaView, StatusReason};
 use codeco_protocol::ids::{ClusterName, Namespace};
 use codeco_protocol::units::{Micros, WallTime};
 use serde_json::json;
@@ -15,6 +15,7 @@ use super::log::Keeper;
 use super::store::Store;
 use super::*;
 
+mod problems;
 mod truths;
 
 fn cluster_name(number: u8) -> ClusterName {
@@ -48,6 +49,7 @@ fn replica(phase: ReplicaPhase) -> ReplicaView {
     }))
     .unwrap();
     if phase == ReplicaPhase::Pending {
+        row.reason = Some(StatusReason::InsufficientCapacity);
         row.message = "no node has enough CPU".to_owned();
     } else {
         row.cluster = Some(cluster_name(0));
@@ -71,12 +73,13 @@ fn judged(phase: ReplicaPhase, hearing: Hearing, seconds: u64, at: u64) -> (AppS
     let circumstances = Circumstances {
         now: WallTime(at),
         lineage: &Lineage::default(),
-        source: Source::OwnHome,
+        origin: Origin::OwnHome,
+        is_draining: &|_| false,
         hearing: &|_| hearing,
         waited: Micros::from_secs(seconds),
         before: None,
     };
-    judge_app(&view(phase), &[replica(phase)], &circumstances)
+    assess_app(&view(phase), &[replica(phase)], &circumstances)
 }
 
 fn app(phase: ReplicaPhase, at: u64) -> AppState {
@@ -150,7 +153,7 @@ impl Member {
                     cluster: Some(name),
                     node: row.node,
                 };
-                log.set_replica(now, &key, exists.then(|| ReplicaState::new(phase, now, now)), voice);
+                log.set_replica(now, &key, exists.then(|| ReplicaState::new(phase, 0, now, now)), voice);
             }
             _ => {
                 log.set_warnings(
@@ -330,7 +333,7 @@ fn start_is_no_trouble_until_it_lasts_and_silence_is_no_failure() {
     ] {
         let (state, patience) = judged(phase, hearing, seconds, 1);
         assert_eq!(state.health, health, "{phase:?} in a cluster that is {hearing:?}, after {seconds} s");
-        assert_eq!(state.trouble.is_some(), health == Short);
+        assert_eq!(state.problems.is_empty(), matches!(health, Well | Changing));
         assert!(health != Changing || patience.is_some(), "{phase:?} would stay passing for ever");
     }
 }
@@ -345,7 +348,7 @@ fn ordinary_start_is_two_changes_and_a_job_that_runs_again_is_none() {
     }
     assert_eq!(
         member.messages(),
-        ["app a/app-0 is well, with 1 of 1 replica ready", "app a/app-0 is created"]
+        ["app a/app-0 is healthy, with 1 of 1 replica ready", "app a/app-0 is created"]
     );
 }
 
@@ -360,18 +363,21 @@ fn stopped_rollout_outranks_a_silent_site_and_names_the_way_back() {
     let circumstances = Circumstances {
         now: WallTime(2),
         lineage: &Lineage::default(),
-        source: Source::OwnHome,
+        origin: Origin::OwnHome,
+        is_draining: &|_| false,
         hearing: &|_| Hearing::Silent,
         waited: Micros::ZERO,
         before: None,
     };
-    let (state, _) = judge_app(&view, &[replica(ReplicaPhase::Lost)], &circumstances);
+    let (state, _) = assess_app(&view, &[replica(ReplicaPhase::Lost)], &circumstances);
     let folder = tempfile::tempdir().unwrap();
     let mut member = Member::start(folder.path(), 1);
     member.log.set_app(WallTime(2), &app_key("a", 0), Some(state), Voice::Told, None);
     let row = member.log.app_rows(&Reading::present(&[]), None).0.remove(0);
     assert_eq!(row.health, AppHealth::Failed);
-    assert_eq!(row.message.unwrap(), "its rollout has stopped: it has failed in c-1");
+    let message = row.message.unwrap();
+    assert!(message.starts_with("the rollout of app a/app-0 has stopped in wave 1 of 2"), "{message}");
+    assert!(message.ends_with(": it has failed in c-1"), "{message}");
     let entry = member.summary_at(None).attention.remove(0);
     assert_eq!(entry.cause, AttentionCause::RolloutStopped);
     assert!(entry.next.contains("`codeco rollback app/app-0 -n a`"), "{}", entry.next);

@@ -5,12 +5,12 @@ use std::fmt::Debug;
 
 use codeco_api::feed::{AppHealth, ClusterHealth};
 use codeco_protocol::api::EventType::{self, Normal, Warning};
-use codeco_protocol::api::{NAMESPACE_DEFAULT, NodeStatus, ReplicaPhase};
+use codeco_protocol::api::{NAMESPACE_DEFAULT, NodeStatus, Problem, ReplicaPhase};
 use codeco_protocol::ids::ClusterName;
 
 use super::states::{
-    AppKey, AppState, AppTrouble, ClusterState, ClusterTrouble, HubState, NodeKey, NodeState, ReplicaKey,
-    ReplicaState, Tense, Upkeep,
+    AppKey, AppState, ClusterState, ClusterTrouble, HubState, NodeKey, NodeState, ReplicaKey, ReplicaState,
+    Tense, Upkeep,
 };
 use super::table::{Step, Verb};
 
@@ -226,42 +226,42 @@ fn order_of(name: &str, step: &Step<'_, AppState>, after: &AppState) -> Option<(
     Some((Normal, format!("app {name} {rest}, as generation {generation}")))
 }
 
-/// Returns the sentence about a job whose last run has failed.
-pub(super) fn failed_run(name: &str, state: &AppState, tense: Tense) -> String {
-    let detail =
-        state.explanation.as_ref().and_then(|it| it.detail.as_ref()).filter(|_| tense == Tense::Present);
-    let why = detail.map(|detail| format!(": {detail}")).unwrap_or_default();
-    format!("the last run of app {name} has failed{why}")
+/// Returns the work of an application that is progressing.
+pub(super) fn activity(state: &AppState) -> Option<String> {
+    let ready = format!("{} of {} ready", state.ready, counted(state.wanted, "replica"));
+    match state.health {
+        AppHealth::Changing if state.is_deleting => Some("being deleted".to_owned()),
+        AppHealth::Changing if state.progressing.0 => Some(format!("replacing replicas, {ready}")),
+        AppHealth::Changing => Some(format!("starting, {ready}")),
+        _ => None,
+    }
 }
 
 fn health_of(name: &str, before: Option<&AppState>, after: &AppState) -> Option<(EventType, String)> {
-    let why =
-        after.explanation.as_ref().map(|it| format!(": {}", it.text(Tense::Present))).unwrap_or_default();
-    let is_stopped = |state: &AppState| state.trouble == Some(AppTrouble::Stopped);
-    if is_stopped(after) {
-        let is_new = !before.is_some_and(is_stopped);
-        return is_new.then(|| (Warning, format!("the rollout of app {name} has stopped{why}")));
+    let has_same_health = before.is_some_and(|before| before.health == after.health);
+    // The reason of a replica that keeps failing changes with each try, and only its first is news.
+    let is_news = |problem: &&Problem| match problem.reason.health() {
+        None => false,
+        Some(health @ (AppHealth::Short | AppHealth::Unknown)) => health == after.health && !has_same_health,
+        Some(_) => before.is_none_or(|before| before.problems.find_same(problem).is_none()),
+    };
+    if let Some(problem) = after.problems.iter().find(is_news) {
+        let kind = if problem.reason.health() == Some(AppHealth::Unknown) { Normal } else { Warning };
+        return Some((kind, problem.to_string()));
     }
-    if after.trouble == Some(AppTrouble::RunFailed) {
-        let is_new = before.is_none_or(|before| before.trouble != after.trouble);
-        return is_new.then(|| (Warning, failed_run(name, after, Tense::Present)));
-    }
-    if before.is_some_and(|before| before.health == after.health) {
+    let is_awaited = |before: &AppState| {
+        before.health != AppHealth::Changing || before.is_outcome_awaited || before.worst_problem().is_some()
+    };
+    if after.health != AppHealth::Well || has_same_health || !before.is_some_and(is_awaited) {
         return None;
     }
-    let ready = format!("{} of {} ready", after.ready, counted(after.wanted, "replica"));
-    let is_awaited = |before: &AppState| before.health != AppHealth::Changing || before.is_outcome_awaited;
-    match after.health {
-        AppHealth::Short | AppHealth::Failed => Some((Warning, format!("app {name} has {ready}{why}"))),
-        AppHealth::Unknown => Some((Normal, format!("the state of app {name} is not known{why}"))),
-        AppHealth::Well if before.is_some_and(is_awaited) && after.wanted == 0 => {
-            Some((Normal, format!("app {name} is well, and has nothing to run now")))
+    let message = match after.wanted {
+        0 => format!("app {name} is healthy, and has nothing to run now"),
+        wanted => {
+            format!("app {name} is healthy, with {} of {} ready", after.ready, counted(wanted, "replica"))
         }
-        AppHealth::Well if before.is_some_and(is_awaited) => {
-            Some((Normal, format!("app {name} is well, with {ready}")))
-        }
-        AppHealth::Well | AppHealth::Changing => None,
-    }
+    };
+    Some((Normal, message))
 }
 
 pub(super) fn of_replica(key: &ReplicaKey, step: &Step<'_, ReplicaState>) -> Option<Telling> {

@@ -12,6 +12,7 @@ use codeco_fabric::parcels::ParcelStore;
 use codeco_fabric::peers::{InspectError, InspectRequest, ParcelRequest, inspect};
 use codeco_fabric::process::Member;
 use codeco_placement::facts::gossiped_leader;
+use codeco_protocol::compat::sentences::PAYLOAD_NOT_GIVEN;
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::objects::{Digest, PARCEL_LEN_MAX, Parcel};
 
@@ -24,8 +25,6 @@ const PIECE_LEN_MIN: u32 = 4 << 10;
 const PIECE_LEN_MAX: u32 = 128 << 10;
 /// Maximum number of pieces of one parcel that may come late.
 const LATE_PIECES_MAX: u32 = 8;
-/// The one answer for a parcel that is missing or withheld, so that it tells a stranger nothing.
-const NOT_GIVEN: &str = "does not have it for this member";
 
 /// Runs a call of the member's store on a thread that may block.
 pub(super) async fn with_store<T: Send + 'static>(
@@ -91,12 +90,12 @@ pub(in crate::acm) async fn answer_parcel(
     request: ParcelRequest,
 ) -> Result<Vec<u8>, String> {
     let digest = request.digest;
-    let parcel = with_store(member, move |store| store.get(digest)).await?.ok_or(NOT_GIVEN)?;
+    let parcel = with_store(member, move |store| store.get(digest)).await?.ok_or(PAYLOAD_NOT_GIVEN)?;
     let is_allowed = ties_of(member, &Claim::of(&parcel)).await.allow(&member.shared_state.own, from);
     let deliveries = Deliveries::of(member);
     if !is_allowed {
         deliveries.counts.refused.fetch_add(1, Relaxed);
-        return Err(NOT_GIVEN.to_owned());
+        return Err(PAYLOAD_NOT_GIVEN.to_owned());
     }
     if request.offset == 0 {
         deliveries.counts.given.fetch_add(1, Relaxed);
@@ -156,7 +155,7 @@ pub(super) async fn assemble<F: Future<Output = Result<Vec<u8>, InspectError>>>(
                 len_max = ceiling;
                 continue;
             }
-            Err(InspectError::Refused(why)) if why != NOT_GIVEN => {
+            Err(InspectError::Refused(why)) if why != PAYLOAD_NOT_GIVEN => {
                 return Err(format!("refuses: {why:.200}"));
             }
             Err(error) => return Err(error.to_string()),

@@ -75,6 +75,7 @@ fn entry(channels: &[&TrafficView]) -> Option<Attention> {
     });
     Some(Attention {
         cause: AttentionCause::ChannelsForbidden,
+        reason: None,
         message,
         since: None,
         count: u32::try_from(apps.len()).unwrap_or(u32::MAX),

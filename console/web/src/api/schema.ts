@@ -37,9 +37,50 @@ export type MicroJoules = number;
  */
 export type EnergySource = "kepler" | "rapl" | "curve";
 /**
+ * The health of an application.
+ */
+export type AppHealth = "Well" | "Changing" | "Short" | "Failed" | "Unknown";
+/**
  * Phase of an application.
  */
 export type AppPhase = "Pending" | "Placing" | "Running" | "Degraded" | "Deleting";
+/**
+ * The reason for the state of a replica or an application. The most serious sorts first.
+ */
+export type StatusReason =
+  | "RolloutStopped"
+  | "JobFailed"
+  | "CrashLoop"
+  | "ReplicaFailed"
+  | "ImageUnavailable"
+  | "CannotStart"
+  | "NodeUnreachable"
+  | "NotReported"
+  | "NotReady"
+  | "StillStopping"
+  | "WaitingForData"
+  | "ServiceNameTaken"
+  | "SourceUnavailable"
+  | "InsufficientCapacity"
+  | "LinkFull"
+  | "NodeCordoned"
+  | "NoMatchingNode"
+  | "Unschedulable"
+  | "SourceLost"
+  | "ServiceUnreachable"
+  | "ClusterUnreachable"
+  | "NoLeader"
+  | "HomeUnreachable"
+  | "SourceUnknown"
+  | "DrainBlocked"
+  | "ReplacementBlocked"
+  | "RolledBack"
+  | "ScalingImpaired"
+  | "Scheduling"
+  | "WaitingForWave"
+  | "Deferred"
+  | "ReportedByLeader"
+  | "Other";
 /**
  * Main optimisation goal of placement. Defaults to `Balanced`.
  */
@@ -255,10 +296,6 @@ export type AttentionCause =
  * The health of a cluster.
  */
 export type ClusterHealth = "Well" | "Degraded" | "Silent" | "Unknown";
-/**
- * The health of an application.
- */
-export type AppHealth = "Well" | "Changing" | "Short" | "Failed" | "Unknown";
 
 export interface Api {
   routes: Routes;
@@ -643,6 +680,7 @@ export interface Routes {
       service: string;
       index: number;
       cluster?: string;
+      elsewhere?: boolean;
       node?: string;
     };
     answer: WhyNotView;
@@ -1351,6 +1389,10 @@ export interface AppView {
    */
   generation: number;
   /**
+   * Overall health. Members of 0.3.0 do not report it.
+   */
+  health?: AppHealth | null;
+  /**
    * The application's home, if it is not the member that served the request.
    */
   home?: string | null;
@@ -1358,6 +1400,12 @@ export interface AppView {
    * Effective intents, with defaults filled in.
    */
   intents: IntentView[];
+  /**
+   * The labels of its manifest.
+   */
+  labels?: {
+    [k: string]: string;
+  };
   /**
    * Name.
    */
@@ -1375,6 +1423,10 @@ export interface AppView {
    */
   observedGeneration: number;
   phase: AppPhase;
+  /**
+   * Its problems, the most serious first.
+   */
+  problems?: Problem[];
   profile: Profile;
   /**
    * Replicas that have completed or are waiting for their next scheduled run. They count as running in
@@ -1544,6 +1596,52 @@ export interface ObjectView {
   namespace: string;
 }
 /**
+ * A problem of an application. One entry stands for all replicas of a service that have the same reason.
+ */
+export interface Problem {
+  /**
+   * For a stopped rollout: the failure of the new version, if a replica shows it.
+   */
+  cause?: StatusReason | null;
+  /**
+   * That replica's cluster.
+   */
+  cluster?: string | null;
+  /**
+   * The command with which that step begins.
+   */
+  command?: string | null;
+  /**
+   * The evidence, as a node or the home reports it.
+   */
+  detail?: string | null;
+  /**
+   * Index of the first affected replica.
+   */
+  index?: number | null;
+  /**
+   * A sentence that names the problem and its object.
+   */
+  message: string;
+  /**
+   * The next step.
+   */
+  next?: string | null;
+  /**
+   * That replica's node.
+   */
+  node?: string | null;
+  reason: StatusReason;
+  /**
+   * The affected service.
+   */
+  service?: string | null;
+  /**
+   * The time at which it began, if that is known.
+   */
+  since?: WallTime | null;
+}
+/**
  * An automatic rollback.
  */
 export interface RolledBack {
@@ -1652,6 +1750,12 @@ export interface ServiceView {
    * The kind of job; absent for a service that is not meant to end.
    */
   job?: JobKind | null;
+  /**
+   * The labels of its pods.
+   */
+  labels?: {
+    [k: string]: string;
+  };
   /**
    * Name.
    */
@@ -4050,6 +4154,10 @@ export interface ReplicaView {
    */
   decision?: string | null;
   /**
+   * True for a second copy of the replica, as during an update or a move.
+   */
+  extraCopy?: boolean;
+  /**
    * Generation of the specification that its copy runs.
    */
   generation?: number | null;
@@ -4087,6 +4195,10 @@ export interface ReplicaView {
    * True if the replica is ready.
    */
   ready: boolean;
+  /**
+   * The reason for the phase, if there is a specific one.
+   */
+  reason?: StatusReason | null;
   /**
    * The resources that its node has promised to the copy. Absent for a copy of an earlier version, and for one
    * that is admitted by use: only the list of use has those amounts.
@@ -5023,6 +5135,10 @@ export interface Attention {
    */
   next: string;
   /**
+   * For applications: the exact reason, as in their `problems`.
+   */
+  reason?: StatusReason | null;
+  /**
    * The time at which it began for the first subject, if that is known.
    */
   since?: WallTime | null;
@@ -5199,6 +5315,10 @@ export interface AppRow {
    */
   namespace: string;
   /**
+   * Its problems, the most serious first.
+   */
+  problems?: Problem[];
+  /**
    * Those of them that are ready.
    */
   replicasReady: number;
@@ -5308,6 +5428,10 @@ export interface ReplicaRow {
    */
   node?: string | null;
   phase: ReplicaPhase;
+  /**
+   * True if it is `Starting` after a crash.
+   */
+  restarting?: boolean;
   /**
    * Service.
    */

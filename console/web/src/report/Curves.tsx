@@ -23,7 +23,7 @@ export const MAIN_CURVES: Curve[] = [
     isTall: true,
   },
   {
-    name: "Clusters led",
+    name: "Clusters with a leader",
     amount: ({ led }) => led,
     full: (_, run) => run.clusters,
     text: ({ led }, run) => `${whole(led)} of ${whole(run.clusters)}`,

@@ -83,8 +83,8 @@ function Leads({ run, tenures }: { run: Run; tenures: Tenure[] }) {
 
 export function leadAt({ tenures }: Lane, atS: number): string {
   const lead = tenures.findLast(({ fromS }) => fromS <= atS)?.lead;
-  if (lead == null) return "no lead";
-  return `${lead.node}, ${lead.isBraked ? "braked" : `term ${lead.term}`}`;
+  if (lead == null) return "no leader";
+  return `${lead.node}, ${lead.isBraked ? "circuit breaker open" : `term ${lead.term}`}`;
 }
 
 export function FleetLanes({ run }: { run: Run }) {

@@ -16,18 +16,18 @@ function verdict({ run, range }: Report): { title: string; tone: Tone } {
   if (broken !== undefined) {
     const what = run.kpis.some(({ standing }) => standing === "broken")
       ? "missed a limit"
-      : "broke a promise";
+      : "violated an invariant";
     return { title: `Seed ${run.seed} ${what} after ${seconds(run.endS)}`, tone: "failed" };
   }
   if (range != null) {
-    const title = `Every promise held in ${counted(range.seeds, "run")}`;
+    const title = `Every invariant held in ${counted(range.seeds, "run")}`;
     const isPartial = (range.totals?.missing.length ?? 0) > 0;
     return isPartial
       ? { title: `${title}, but not all was tried`, tone: "warning" }
       : { title, tone: "well" };
   }
   const title =
-    run.faults > 0 ? `Every promise held through ${counted(run.faults, "fault")}` : "Every promise held";
+    run.faults > 0 ? `Every invariant held through ${counted(run.faults, "fault")}` : "Every invariant held";
   return { title, tone: "well" };
 }
 

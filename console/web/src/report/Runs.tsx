@@ -30,12 +30,12 @@ function RunTable({ runs }: { runs: RunRow[] }) {
         empty="No run came before it."
         columns={[
           { title: "Seed", cell: ({ seed }) => seed },
-          { title: "Promises", cell: () => <Status tone="well">held</Status> },
+          { title: "Invariants", cell: () => <Status tone="well">held</Status> },
           { title: "Settled after", kind: "plot", cell: settled },
           { title: "Length", kind: "number", rank: "minor", cell: ({ simulatedS }) => seconds(simulatedS) },
           { title: "Kills", kind: "number", cell: ({ crashes }) => whole(crashes) },
           {
-            title: "New leads",
+            title: "New leaders",
             kind: "number",
             rank: "minor",
             cell: ({ successions }) => whole(successions),

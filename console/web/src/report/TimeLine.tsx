@@ -16,9 +16,9 @@ const has = (harm: Harm) => (run: Run) => run.incidents.some((incident) => incid
 const hasBrake = (run: Run) => run.lanes.some(({ tenures }) => tenures.some(({ lead }) => lead?.isBraked));
 
 const LEGEND = [
-  { key: "led elected", name: "lead, from its election" },
-  { key: "vacant", name: "no lead" },
-  { key: "braked", name: "lead with its brake on", occursIn: hasBrake },
+  { key: "led elected", name: "leader, from its election" },
+  { key: "vacant", name: "no leader" },
+  { key: "braked", name: "leader with an open circuit breaker", occursIn: hasBrake },
   { key: "down", name: "killed or off", occursIn: has("down") },
   { key: "cut", name: "cut off", occursIn: has("cut") },
   { key: "impaired", name: "slow, lossy or wrong", occursIn: has("impaired") },
@@ -117,7 +117,7 @@ function Omissions({ run }: { run: Run }) {
         "Outages can outlast the time for new faults: machines take a moment to start, and a rolling restart goes on to its last node. "}
       {waits &&
         "The replicas that are missing at the end may rightly wait, for example for a node that fits. "}
-      Leads and plots are sampled every {short(run.intervalS)} s. The figures beside them are those of the
+      Leaders and plots are sampled every {short(run.intervalS)} s. The figures beside them are those of the
       cursor, or of the end.
     </p>
   );

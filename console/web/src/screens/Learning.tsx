@@ -245,7 +245,7 @@ export function Learning() {
       </Heading>
       <PresentOnly what="learning" />
       <Panel
-        title="Use over the week"
+        title="Usage over the week"
         tools={options.length > 1 && <Choice label="Namespace" parameter="namespace" options={options} />}
       >
         <Loaded resource={services}>

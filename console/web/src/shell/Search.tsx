@@ -6,11 +6,11 @@ import { summary } from "../live/fleet";
 import { useResource, useSettled } from "../live/resource";
 import { appLink, appName, clusterLink, nodeLink, placementLink } from "../router";
 import { nodeState } from "../screens/place/nodeState";
-import { replicaState } from "../screens/place/replicaState";
+import { rowState } from "../screens/place/replicaState";
 import { Dialog } from "../ui/Dialog";
 import { Failed } from "../ui/Notice";
 import { Status } from "../ui/Status";
-import { APP_TONE, CLUSTER_TONE, NODE_TONE, REPLICA_TONE, type Tone } from "../ui/tone";
+import { APP_TONE, CLUSTER_TONE, NODE_TONE, type Tone } from "../ui/tone";
 
 const FOUND_OF_EACH_KIND = 6;
 
@@ -58,8 +58,7 @@ function useFound(typed: string) {
         kind: "replica",
         name: `${appName(replica.namespace, replica.app)}/${replica.service}-${replica.index}`,
         href: placementLink(replica),
-        tone: REPLICA_TONE[replica.phase],
-        state: replicaState(replica.phase),
+        ...rowState(replica),
       })),
   ];
   // The name that was typed in full comes first.

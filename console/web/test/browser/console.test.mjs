@@ -70,7 +70,7 @@ async function watchesAKillAndGoesBack(page, member) {
   const [cluster, node] = member.split("/");
   const card = page.locator(".card", { hasText: cluster });
   await show(page, "");
-  await sees(card, /well[\s\S]*3 of 3 nodes/);
+  await sees(card, /healthy[\s\S]*3 of 3 nodes/);
   await fleet.kill(member);
   await sees(card, /degraded[\s\S]*2 of 3 nodes[\s\S]*since \d\d:\d\d/);
 
@@ -79,12 +79,12 @@ async function watchesAKillAndGoesBack(page, member) {
     .filter({ hasText: "Warning" })
     .filter({ hasText: member });
   await change.first().getByRole("link", { name: "before" }).click();
-  await sees(card, /well[\s\S]*3 of 3 nodes/);
+  await sees(card, /healthy[\s\S]*3 of 3 nodes/);
   await card.click();
   const row = panel(page, "Nodes").getByRole("row").filter({ hasText: node });
   await sees(row, /ready/);
   await page.getByRole("button", { name: "Back to now" }).click();
-  await sees(row, /silent/);
+  await sees(row, /unreachable/);
 
   // The slider's beginning is before the kill too, and its end is the present.
   await page.getByRole("slider").press("Home");
@@ -173,8 +173,8 @@ describe("the console", () => {
     ),
   );
 
-  step("opens by the link of `codeco dev`, which works once, and finds a healthy fleet well", async () => {
-    await sees(admin, /All is well[\s\S]*2 of 2 well[\s\S]*6 of 6 ready/);
+  step("opens by the link of `codeco dev`, which works once, and shows a healthy fleet", async () => {
+    await sees(admin, /The fleet is healthy[\s\S]*2 of 2 healthy[\s\S]*6 of 6 ready/);
     assert.doesNotMatch(admin.url(), /code=/);
     assert.equal(await admin.locator(".changes .warning").count(), 0);
 
@@ -280,7 +280,7 @@ describe("the console", () => {
   });
 
   step("shows a confined token its own namespace only, on every screen and in the stream", async () => {
-    await sees(confined, /1 of 1 well/);
+    await sees(confined, /1 of 1 healthy/);
     for (const view of [
       "",
       "clusters/edge-2",
@@ -363,7 +363,7 @@ describe("the console", () => {
     await entry.getByRole("button", { name: "Roll back" }).click();
     await confirm(operator, "Roll back", /codeco rollback app\/shop/);
     await fleet.codeco(["delete", "app/trainer"]);
-    await sees(operator, /All is well/);
+    await sees(operator, /The fleet is healthy/);
   });
 
   step(
@@ -384,7 +384,7 @@ describe("the console", () => {
         const counts = await Promise.all(following.map(lines));
         await fleet.apply(application(name, { main: script("exec sleep 600") }, {}));
         for (const page of watching)
-          await sees(page, new RegExp(`Applications\\s+${total} of ${total} well`));
+          await sees(page, new RegExp(`Applications\\s+${total} of ${total} healthy`));
         for (const [index, page] of following.entries())
           await until("the log grows", async () => (await lines(page)) > counts[index]);
       };
@@ -428,7 +428,7 @@ describe("the console", () => {
     fleet.revive("hub");
     await sees(viewer.locator(".source"), /\bhub\s+live/);
     await fleet.codeco(["delete", "app/first"]);
-    await sees(viewer, /All is well[\s\S]*first is deleted/);
+    await sees(viewer, /The fleet is healthy[\s\S]*first is deleted/);
     await sleeper.send("Debugger.disable");
     await equalsAFreshLoad([admin, viewer]);
   });
@@ -458,7 +458,7 @@ describe("the console", () => {
 
   step("says that it is stale when its server is gone", async () => {
     fleet.children.find(({ output }) => output.includes(new URL(viewer.url()).host)).kill();
-    await sees(viewer, /Stale:[\s\S]*as of \d\d:\d\d[\s\S]*2 of 2 well/);
+    await sees(viewer, /Stale:[\s\S]*as of \d\d:\d\d[\s\S]*2 of 2 healthy/);
     await viewer.context().close();
     viewer = undefined;
   });

@@ -114,7 +114,7 @@ test("a report tells the story of its run, which it does not change, and markup 
   assert.deepEqual(result("--report", "story.html"), result());
 
   await withReport("story.html", async (page) => {
-    assert.equal(await page.locator("h1").innerText(), "Every promise held through 2 faults");
+    assert.equal(await page.locator("h1").innerText(), "Every invariant held through 2 faults");
     assert((await page.locator(".lead").textContent()).startsWith(MARKUP));
     assert.equal(
       await page.locator(".command code").innerText(),
@@ -148,7 +148,7 @@ test("a failed run keeps its exit code, and its report shows the violation", asy
   const failed = simulate(name, "--seeds", "3..9", "--nodes", "2", "--report", "failed.html");
   assert.equal(failed.status, 1, failed.stderr);
   await withReport("failed.html", async (page) => {
-    assert.match(await page.locator("h1").innerText(), /^Seed 3 broke a promise after/);
+    assert.match(await page.locator("h1").innerText(), /^Seed 3 violated an invariant after/);
     assert.equal(
       await page.locator(".command code").innerText(),
       "codeco simulate forbidden.toml --nodes 2 --seed 3 --trace",
@@ -176,7 +176,7 @@ test("a range lists its runs, and a large fleet says which lanes are left out", 
   const passed = simulate(name, "--seeds", "0..3", "--report", "range.html");
   assert.equal(passed.status, 0, passed.stderr);
   await withReport("range.html", async (page) => {
-    assert.equal(await page.locator("h1").innerText(), "Every promise held in 3 runs");
+    assert.equal(await page.locator("h1").innerText(), "Every invariant held in 3 runs");
     assert.deepEqual(await panel(page, "Runs").locator("td:first-child").allInnerTexts(), ["0", "1", "2"]);
     assert.match(await panel(page, "Time line").innerText(), /Left out: the lanes of 3 clusters/);
     assert.equal(await page.locator(".incident.down").count(), 3);

@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_protocol::api::REPLICAS_PER_APP_MAX;
+use codeco_protocol::api::{REPLICAS_PER_APP_MAX, StatusReason};
 use codeco_protocol::backoff::Backoff;
 use codeco_protocol::demands::{PlaceRules, Priority, SpreadPreference};
 use codeco_protocol::extension::Extensions;
@@ -22,6 +22,7 @@ use super::ranges::SPARE_RETRY;
 use super::sampling::KeysByPin;
 use super::shifting::{Claims, Shift, Wait};
 use super::source_bids::SOURCELESS_RETRY;
+use super::unplaced::{Unplaced, obstacle_of};
 use super::{
     App, ClusterFacts, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, ServiceSpec,
 };
@@ -136,8 +137,11 @@ impl Home {
         for key in self.due_replicas(app, now).take(REPLICAS_PER_APP_MAX as usize) {
             let reason = self.wait_reason(now, app, key).or_else(|| app.occupied_reason(key, &leaving));
             let (wait, obstacle) = match reason {
-                Some(reason) => (Wait::No, Some((reason, recheck))),
-                None => self.deferral(now, app, key, claims).unwrap_or_default(),
+                Some(reason) => (Wait::No, Some((Unplaced::other(reason), recheck))),
+                None => {
+                    let (wait, delay) = self.deferral(now, app, key, claims).unwrap_or_default();
+                    (wait, delay.map(|(why, pause)| (Unplaced::new(StatusReason::Deferred, why), pause)))
+                }
             };
             judged.extend((app.replicas[key].wait != wait).then(|| (key.clone(), wait)));
             match obstacle {
@@ -152,7 +156,9 @@ impl Home {
         let is_wide = is_roll_call && self.is_fleet_large();
         if is_wide && self.rounds().any(|(_, round)| round.asked.len() > SMALL_FLEET_MAX) {
             let reason = "its home has just started, and asks the clusters about one application at a time";
-            blocked.extend(wanted.drain(..).map(|key| (key, reason.to_owned(), recheck)));
+            blocked.extend(
+                wanted.drain(..).map(|key| (key, Unplaced::new(StatusReason::Scheduling, reason), recheck)),
+            );
         }
         let bidders = if wanted.is_empty() {
             Vec::new()
@@ -179,11 +185,11 @@ impl Home {
         if bidders.is_empty() {
             for key in &wanted {
                 if let Some(replica) = app.replicas.get_mut(key) {
-                    replica.waiting = Some(match cluster_count {
+                    replica.waiting = Some(Unplaced::other(match cluster_count {
                         0 => "no cluster has joined yet".into(),
                         1 => "the only cluster cannot be reached".into(),
                         _ => format!("none of {cluster_count} clusters can be reached"),
-                    });
+                    }));
                     replica.next_try = now + Micros(retry_max.0 / 4);
                 }
             }
@@ -380,6 +386,7 @@ impl Home {
         let is_sourceless = chosen.is_none()
             && current_mandate.is_none()
             && with_needs.is_some_and(|service| self.has_no_source_anywhere(app, service, key));
+        let was_refused_with_needs = with_needs.is_some() && !bidding.answers.is_empty();
         let is_reported = |entry: &HomeReplica| entry.reported_waiting.as_ref() == Some(&kinds);
         // A lead that is busy with a burst bids late, so silence is no event in the first, quick tries.
         let may_be_late = |entry: &HomeReplica| bidding.answers.is_empty() && entry.retry_delay < RETRY_MAX;
@@ -425,7 +432,8 @@ impl Home {
                 entry.retry_delay = SPARE_RETRY.max(retry_max);
             }
             entry.next_try = now + entry.retry_delay;
-            entry.waiting = Some(reason.clone());
+            let obstacle = obstacle_of(entry, &reasons, was_refused_with_needs);
+            entry.waiting = Some(Unplaced::new(obstacle, reason.clone()));
             if is_news {
                 entry.reported_waiting = Some(kinds);
                 out.extend(decided);

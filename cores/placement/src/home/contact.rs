@@ -141,7 +141,8 @@ impl Home {
             if has_volumes || entry.data != DataCluster::Nowhere {
                 entry.data = DataCluster::Left(cluster.clone());
             }
-            entry.waiting = Some(format!("cluster {cluster} has been silent for too long"));
+            entry.waiting =
+                Some(super::Unplaced::other(format!("cluster {cluster} has been silent for too long")));
         }
         out.push(HomeOutput::Note(HomeNote::ClusterLost(replica, cluster, fenced)));
     }

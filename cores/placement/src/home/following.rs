@@ -400,7 +400,7 @@ impl Home {
             None => "it moves as soon as another cluster can take it",
         };
         let refusals = entry.waiting.as_ref().filter(|_| loss.stay.is_none());
-        let refusals = refusals.map(|reason| format!(": {reason}")).unwrap_or_default();
+        let refusals = refusals.map(|unplaced| format!(": {}", unplaced.message)).unwrap_or_default();
         Some(format!("{}; {why}{refusals}", self.describe_lost_source(app, key, now)?))
     }
 }

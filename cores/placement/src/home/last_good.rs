@@ -154,7 +154,8 @@ impl App {
     }
 
     /// Returns `true` if the rollout of the service's newest version has stalled or failed.
-    pub(super) fn has_failed_version(&self, service: &ServiceSpec) -> bool {
+    #[must_use]
+    pub fn has_failed_version(&self, service: &ServiceSpec) -> bool {
         self.failed_rollout(service).is_some()
     }
 

@@ -472,7 +472,8 @@ impl Home {
             entry.next_try = now;
             if !recalled {
                 if entry.mandate.is_none() {
-                    entry.waiting = Some(format!("{cluster} gave it back: {reason}"));
+                    entry.waiting =
+                        Some(super::Unplaced::declined(&reason, format!("{cluster} gave it back: {reason}")));
                 }
                 if !overlooks_data {
                     entry.release_data(cluster, was_accepted);

@@ -82,6 +82,7 @@ mod tracks;
 mod two_homes;
 mod undated;
 mod unknown_mandates;
+mod unplaced;
 mod usage;
 mod validation;
 mod waves;
@@ -130,6 +131,7 @@ pub use source_limits::{LeftOut, SourceLimit};
 pub use sources::SourcesByCluster;
 pub use take_over::TakeOverError;
 pub use undated::ClockState;
+pub use unplaced::Unplaced;
 pub use usage::Profiles;
 pub(crate) use waves::KEEP_VERSION;
 pub use waves::{RollbackObstacle, WaveNote};
@@ -271,7 +273,7 @@ pub struct HomeReplica {
     /// The last generation under which the replica, a job without a schedule, failed for good.
     failed: Option<u64>,
     /// The reason why the replica is not placed.
-    pub waiting: Option<String>,
+    pub waiting: Option<Unplaced>,
     wait: shifting::Wait,
     /// The cluster that is to add a node for it.
     growth: Option<Box<growth::Growth>>,

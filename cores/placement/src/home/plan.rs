@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codeco_protocol::api::StatusReason;
 use codeco_protocol::ids::{ClusterName, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{BidLine, ControlMessage, FilterReason};
 use codeco_protocol::resources::Resources;
@@ -56,6 +57,8 @@ pub struct PlanEntry {
     pub to: Option<(ClusterName, Option<NodeName>)>,
     /// The decision that would choose the cluster.
     pub decision: Option<Decision>,
+    /// The kind of obstacle, if the replica would wait.
+    pub obstacle: Option<StatusReason>,
     /// Human-readable reason.
     pub why: String,
 }
@@ -285,11 +288,27 @@ impl Home {
         }
         if !app.wants(&key.0, key.1) {
             let (action, why) = (PlanAction::Remove, "no longer wanted".to_owned());
-            return held.map(|_| PlanEntry { replica, action, from, to: None, decision: None, why });
+            return held.map(|_| PlanEntry {
+                replica,
+                action,
+                from,
+                to: None,
+                decision: None,
+                obstacle: None,
+                why,
+            });
         }
         if app.has_finished(&key.0, key.1) {
             let (action, why) = (PlanAction::Keep, "it has finished".to_owned());
-            return Some(PlanEntry { replica, action, to: from.clone(), from, decision: None, why });
+            return Some(PlanEntry {
+                replica,
+                action,
+                to: from.clone(),
+                from,
+                decision: None,
+                obstacle: None,
+                why,
+            });
         }
         if self.awaits_removal(app, app.service(&key.0)?, app.replicas.get(key)?) {
             let why = "its selectors match no place, so its copies keep their version".to_owned();
@@ -299,6 +318,7 @@ impl Home {
                 from,
                 to: None,
                 decision: None,
+                obstacle: Some(StatusReason::NoMatchingNode),
                 why,
             });
         }
@@ -308,7 +328,15 @@ impl Home {
             let mut planned = if is_unchanged || app.spares(&key.0, held) {
                 let why =
                     if is_unchanged { "" } else { "its workload is the same in this cluster" }.to_owned();
-                PlanEntry { replica, action: PlanAction::Keep, to: from.clone(), from, decision: None, why }
+                PlanEntry {
+                    replica,
+                    action: PlanAction::Keep,
+                    to: from.clone(),
+                    from,
+                    decision: None,
+                    obstacle: None,
+                    why,
+                }
             } else {
                 plan_change(held, replica, &app.workload_in(service, &held.cluster), from, bidding)
             };
@@ -340,7 +368,23 @@ impl Home {
         let Some(cluster) = chosen.and_then(|name| ClusterName::new(name).ok()) else {
             let why = feasibility::explain(resources, &reasons);
             let action = PlanAction::Wait;
-            return PlanEntry { replica, action, from: None, to: None, decision: Some(decision), why };
+            let is_bid_missing = bidding.asked.iter().any(|name| !bidding.answers.contains_key(name));
+            let obstacle = match feasibility::main_obstacle(&reasons, None) {
+                // A cluster whose bid is late may well have a node.
+                obstacle if is_bid_missing && obstacle != StatusReason::LinkFull => {
+                    Some(StatusReason::Scheduling)
+                }
+                obstacle => Some(obstacle),
+            };
+            return PlanEntry {
+                replica,
+                action,
+                from: None,
+                to: None,
+                decision: Some(decision),
+                obstacle,
+                why,
+            };
         };
         let node =
             bidding.line(&cluster, &replica).and_then(|l| l.answer.as_ref().ok()).map(|(_, n)| n.clone());
@@ -351,7 +395,15 @@ impl Home {
         }
         let why = decision.cause.clone();
         let to = Some((cluster, node));
-        PlanEntry { replica, action: PlanAction::Create, from: None, to, decision: Some(decision), why }
+        PlanEntry {
+            replica,
+            action: PlanAction::Create,
+            from: None,
+            to,
+            decision: Some(decision),
+            obstacle: None,
+            why,
+        }
     }
 }
 
@@ -415,7 +467,7 @@ fn plan_change(
         }
     };
     let to = Some((held.cluster.clone(), node));
-    PlanEntry { replica, action: PlanAction::Change, from, to, decision: None, why }
+    PlanEntry { replica, action: PlanAction::Change, from, to, decision: None, obstacle: None, why }
 }
 
 fn empty_refusal(replica: &ReplicaId) -> BidLine {

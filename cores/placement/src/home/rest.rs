@@ -47,7 +47,7 @@ impl Home {
         }
         let mut rest = Rest { until: app.next_sharing() };
         for (key, replica) in self.needy_replicas(app) {
-            let stranded = self.stranded_reason(app, key);
+            let stranded = self.stranded_reason(app, key).map(super::Unplaced::other);
             if stranded.is_none() || stranded != replica.waiting {
                 rest.end_by(replica.next_try);
             }

@@ -113,7 +113,10 @@ impl Lead {
         if let Some(reason) = self.reason_against_offer(offer) {
             // The refusal of a new generation has its own event.
             if offer.spec.generation <= known.generation {
-                out.push(LeadOutput::Note(LeadNote::ChangeRefused(offer.replica.clone(), reason)));
+                out.push(LeadOutput::Note(LeadNote::ChangeRefused(
+                    offer.replica.clone(),
+                    reason.to_string(),
+                )));
             }
             return;
         }

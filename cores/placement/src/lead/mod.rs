@@ -110,7 +110,6 @@ pub use preempt::Preemption;
 pub use ranges::{AwakeReplica, Range, ScaleHold, Scaled};
 pub use record::{Hold, LeadRecord};
 pub(crate) use replace::is_available;
-pub use service_names::SERVICE_NAME_TAKEN;
 use state::HandedBack;
 pub use state::{Mandate, Member, PlacedCopy};
 pub use transfer::{TRANSFERS_MAX, Transfer, TransferError};

@@ -202,11 +202,11 @@ impl Lead {
         }
         let replica = offer.replica.clone();
         // A mandate that is refused is journalled too, and then handed back like any other.
-        let refusal = offer.lack_of_version().or_else(|| offer.lack_of_proof());
+        let refusal = offer.lack_of_version().or_else(|| offer.lack_of_proof()).map(Refusal::Other);
         let refusal = refusal.or_else(|| self.reason_against_offer(&offer));
-        let reused = || "a former home gave this assignment for another source".to_owned();
+        let reused = || Refusal::from("a former home gave this assignment for another source");
         let refusal = refusal.or_else(|| self.reuses_number(&offer).then(reused));
-        let refusal = refusal.map(Refusal::Other).or_else(|| {
+        let refusal = refusal.or_else(|| {
             self.name_taken(&replica, &offer.context, offer.spec.partition == PartitionPolicy::Fence)
         });
         continue_offered_run(&mut offer.spec, offer.epoch, self.wall(now));
@@ -227,8 +227,8 @@ impl Lead {
     }
 
     /// Returns the reason why this cluster does not take the specification of an offer.
-    pub(super) fn reason_against_offer(&self, offer: &Offer) -> Option<String> {
-        self.rule_against_offer(offer).or_else(|| self.service_name_against(offer))
+    pub(super) fn reason_against_offer(&self, offer: &Offer) -> Option<Refusal> {
+        self.rule_against_offer(offer).map(Refusal::Other).or_else(|| self.service_name_against(offer))
     }
 
     /// Handles an offer for a known mandate: a repeat, or a newer specification.
@@ -245,7 +245,7 @@ impl Lead {
             && mandate.reporting.offers.is_overtaken(now, offer.spec.generation);
         mandate.reporting.offers.note(now, offer.spec.generation);
         if let Some(rule) = is_change.then(|| self.reason_against_offer(&offer)).flatten() {
-            out.push(LeadOutput::Note(LeadNote::ChangeRefused(replica.clone(), rule)));
+            out.push(LeadOutput::Note(LeadNote::ChangeRefused(replica.clone(), rule.to_string())));
             return self.report_to_home(now, &replica, out);
         }
         let must_leave = self.must_leave_node(&replica);

@@ -4,16 +4,15 @@
 //! The leader checks this rather than the node: it decides alone, so two applications cannot race, and it can
 //! reject a change before the old copy stops.
 
+use codeco_protocol::messages::Refusal;
+
 use super::Lead;
 use super::offers::Offer;
-
-/// The words by which a refusal for a taken name is recognised.
-pub const SERVICE_NAME_TAKEN: &str = "belongs to application";
 
 impl Lead {
     /// Returns the reason to refuse a specification that needs a name which another application holds here. An
     /// application that needs the name already keeps running, healing and changing.
-    pub(super) fn service_name_against(&self, offer: &Offer) -> Option<String> {
+    pub(super) fn service_name_against(&self, offer: &Offer) -> Option<Refusal> {
         if !self.config.shares_service_names {
             return None;
         }
@@ -45,10 +44,10 @@ impl Lead {
             } else {
                 format!("give {service} another service.name, or service.type None")
             };
-            Some(format!(
-                "the Service {name} {SERVICE_NAME_TAKEN} {} in this cluster; {way_out}",
-                m.context.name
-            ))
+            let holder = &m.context.name;
+            Some(Refusal::ServiceNameTaken(format!(
+                "{name} belongs to application {holder} in this cluster; {way_out}"
+            )))
         })
     }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use codeco_protocol::api::StatusReason;
 use codeco_protocol::messages::{FilterReason, Shortage, watts};
 use codeco_protocol::resources::{PODS, Resources};
 use codeco_protocol::units::{Bytes, MilliCpu};
@@ -65,13 +66,21 @@ pub fn explain(wanted: &Resources, reasons: &[(String, FilterReason)]) -> String
     format!("{nodes} {noun}: {}{remedy_clause}", parts.join(", "))
 }
 
-/// The words of the remedy for a link that is full.
-const LINK_REMEDY: &str = "in ASSURED channels (on";
-
-/// Returns `true` if a sentence of [`explain`] says that a candidate lacks nothing but bandwidth.
+/// Returns the obstacle of the candidates that come closest to fitting. A filter reason about a source has no kind of
+/// its own, so `untyped` names the obstacle that such reasons stand for, if the replica has a likely one.
 #[must_use]
-pub fn names_full_link(explanation: &str) -> bool {
-    explanation.contains(LINK_REMEDY)
+pub fn main_obstacle(reasons: &[(String, FilterReason)], untyped: Option<StatusReason>) -> StatusReason {
+    let obstacles = reasons.iter().filter_map(|(_, reason)| match reason {
+        FilterReason::Link { free: Some(_), .. } => Some((0, StatusReason::LinkFull)),
+        FilterReason::Insufficient(_) => Some((1, StatusReason::InsufficientCapacity)),
+        FilterReason::Other(_) => Some((2, untyped?)),
+        FilterReason::Cordoned => Some((3, StatusReason::NodeCordoned)),
+        FilterReason::Label { .. } | FilterReason::Level { .. } | FilterReason::Region { .. } => {
+            Some((4, StatusReason::NoMatchingNode))
+        }
+        _ => None,
+    });
+    obstacles.min().map_or(StatusReason::Unschedulable, |(_distance, obstacle)| obstacle)
 }
 
 /// Returns the kinds of filter reasons without their figures, so the result stays the same while only the
@@ -233,7 +242,7 @@ fn remedies_of_demands(reasons: &[(String, FilterReason)]) -> Vec<String> {
                 format!("if the capacity of the {link} were declared (agent option {flag})")
             }
             FilterReason::Link { free: Some(free), .. } => {
-                format!("with {free} {LINK_REMEDY} {name})")
+                format!("with {free} in ASSURED channels (on {name})")
             }
             FilterReason::Region { allowed, .. } => format!("in region {}", allowed.join(" or ")),
             FilterReason::Unfenced => {
@@ -335,11 +344,28 @@ mod tests {
             ),
             (FilterReason::Unfenced, "partitionPolicy: autonomous"),
         ] {
-            let sentence = explain(&Resources::default(), &on_nodes(vec![reason; 2]));
+            let reasons = on_nodes(vec![reason; 2]);
+            let sentence = explain(&Resources::default(), &reasons);
             let (_, remedies) = sentence.split_once("it would fit").expect(&sentence);
             assert_eq!(remedies.matches(remedy).count(), 1, "{sentence}");
-            assert_eq!(names_full_link(&sentence), remedy.contains("kbit/s"), "{sentence}");
+            assert_eq!(
+                main_obstacle(&reasons, None) == StatusReason::LinkFull,
+                remedy.contains("kbit/s"),
+                "{sentence}"
+            );
         }
+    }
+
+    #[test]
+    fn obstacle_is_that_of_the_node_that_comes_closest() {
+        let label = || FilterReason::Label { key: "disk".into(), value: "ssd".into() };
+        let obstacle = |reasons, untyped| main_obstacle(&on_nodes(reasons), untyped);
+        let untyped = || FilterReason::Other("not enough cpu".into());
+        assert_eq!(obstacle(vec![label()], None), StatusReason::NoMatchingNode);
+        assert_eq!(obstacle(vec![label(), FilterReason::Cordoned], None), StatusReason::NodeCordoned);
+        assert_eq!(obstacle(vec![untyped()], None), StatusReason::Unschedulable);
+        let source = StatusReason::SourceUnavailable;
+        assert_eq!(obstacle(vec![label(), untyped()], Some(source)), source);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-use codeco_actors::acm::answers::NODE_NOT_HEARD;
+use codeco_protocol::api::StatusReason;
 use serde_json::{Value, json};
 
 use super::*;
@@ -25,9 +25,14 @@ fn running(generation: u64) -> ReplicaView {
     row(ReplicaPhase::Running, generation, "")
 }
 
+fn reported_by_leader(phase: ReplicaPhase) -> ReplicaView {
+    ReplicaView { reason: Some(StatusReason::ReportedByLeader), ..row(phase, 2, "") }
+}
+
 fn unpullable() -> ReplicaView {
     ReplicaView {
         mandate: None,
+        reason: Some(StatusReason::ImageUnavailable),
         ..row(ReplicaPhase::Starting, 2, "container main waits: ErrImagePull: not found")
     }
 }
@@ -195,7 +200,7 @@ fn refused_pod_stalls_through_its_tries_unless_another_node_takes_it() {
 
     let mut case = refused();
     case.conditions(10, &trying);
-    let status = case.status(60, &[row(ReplicaPhase::Starting, 2, NODE_NOT_HEARD)]);
+    let status = case.status(60, &[reported_by_leader(ReplicaPhase::Starting)]);
     assert_eq!(words(&status), STALLED);
     assert!(status.error_msg.ends_with("web-0 is rejected: exceeded quota: small"), "{status:?}");
     assert_eq!(case.conditions(61, &trying), STALLED);
@@ -232,7 +237,7 @@ fn replica_that_is_not_heard_is_unknown_for_any_time() {
     for silent in [
         row(ReplicaPhase::Lost, 2, ""),
         row(ReplicaPhase::Reserving, 2, ""),
-        row(ReplicaPhase::Running, 2, NODE_NOT_HEARD),
+        reported_by_leader(ReplicaPhase::Running),
     ] {
         let mut case = Case::settled();
         case.unheard.insert(ClusterName::new("east").unwrap());
@@ -307,4 +312,36 @@ fn ready_copy_without_its_source_is_a_warning_with_the_fleets_condition() {
     assert_eq!((repeated.kind.as_str(), repeated.status.as_str()), ("SourcesAvailable", "False"));
     assert_eq!((status.is_ready(), status.error_msg.as_str()), (true, "press/7 is gone"));
     assert_eq!(status.placements[0].sources, ["press/7"]);
+}
+
+#[test]
+fn no_message_changes_a_condition() {
+    let slow = row(ReplicaPhase::Starting, 2, "");
+    for replica in
+        [unpullable(), slow, reported_by_leader(ReplicaPhase::Running), row(ReplicaPhase::Failed, 2, "")]
+    {
+        // Earlier releases have decided by each of these.
+        let verdicts = ["", "zzz", "ErrImagePull", "its node has not been heard on it"].map(|message| {
+            let mut case = Case::settled();
+            case.unheard.extend(replica.ready.then(|| ClusterName::new("east").unwrap()));
+            let rows = [ReplicaView { message: message.to_owned(), ..replica.clone() }];
+            [0, 60, 600].map(|second| {
+                let conditions = case.status(second, &rows).conditions.into_iter();
+                conditions.map(|it| (it.kind, it.status, it.reason)).collect::<Vec<_>>()
+            })
+        });
+        assert!(verdicts.iter().all(|verdict| *verdict == verdicts[0]), "{replica:?}: {verdicts:#?}");
+    }
+}
+
+#[test]
+fn problem_of_a_ready_application_is_a_warning_and_holds_up_no_change() {
+    let mut case = Case::job(JobKind::Scheduled);
+    case.app.health = Some(codeco_protocol::api::AppHealth::Failed);
+    case.app
+        .problems
+        .push(codeco_protocol::api::Problem::new(StatusReason::JobFailed, "it failed".to_owned()));
+    let status = case.status(0, &[row(ReplicaPhase::Failed, 2, "")]);
+    assert_eq!(words(&status), "Ready=True Healthy=False");
+    assert_eq!((status.conditions[2].reason.as_str(), status.error_msg.as_str()), ("Failed", "it failed"));
 }

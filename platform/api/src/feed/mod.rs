@@ -1,12 +1,14 @@
 //! A fleet at a glance, its past, and the stream of its changes: the interface to a member's log of changes.
 
 mod queries;
+mod states;
 mod views;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+pub use codeco_protocol::api::AppHealth;
 use codeco_protocol::api::List;
 use codeco_protocol::ids::Namespace;
 use tokio::sync::Semaphore;
@@ -14,9 +16,10 @@ use tokio::sync::Semaphore;
 pub use self::queries::{
     CHANGES_MAX, ChangesQuery, NodeStates, RowQuery, Search, SummaryQuery, WatchQuery, state_named,
 };
+pub use self::states::{AppStates, ReplicaStates};
 pub use self::views::{
-    AppHealth, AppRow, Attention, AttentionCause, ChangeView, ChangesView, ClusterCell, ClusterHealth,
-    FleetCounts, Gap, NodeRow, ReplicaRow, Subject, SubjectKind, SummaryView, UpdateView, WhoAmIView,
+    AppRow, Attention, AttentionCause, ChangeView, ChangesView, ClusterCell, ClusterHealth, FleetCounts, Gap,
+    NodeRow, ReplicaRow, Subject, SubjectKind, SummaryView, UpdateView, WhoAmIView,
 };
 use crate::fleet::ApiError;
 

@@ -182,14 +182,22 @@ pub fn state_named<T: DeserializeOwned>(word: &str) -> Result<T, ApiError> {
 }
 
 fn parse_state<T: DeserializeOwned>(word: &str, further: &[&str]) -> Result<T, ApiError> {
+    let names = variant_names::<T>();
+    let name = names.iter().find(|name| name.eq_ignore_ascii_case(word));
+    name.and_then(|name| T::deserialize(StrDeserializer::<Error>::new(name)).ok())
+        .ok_or_else(|| unknown_state(word, &[names, further].concat()))
+}
+
+pub(super) fn unknown_state(word: &str, known: &[&str]) -> ApiError {
+    let known = known.join(", ");
+    ApiError::invalid(format!("state: found {:?}, expected one of {known}", format!("{word:.40}")))
+}
+
+pub(super) fn variant_names<T: DeserializeOwned>() -> &'static [&'static str] {
     let mut names: &[&str] = &[];
     // This always fails, and only learns the names.
     let _ = T::deserialize(VariantNames(&mut names));
-    let name = names.iter().find(|name| name.eq_ignore_ascii_case(word));
-    name.and_then(|name| T::deserialize(StrDeserializer::<Error>::new(name)).ok()).ok_or_else(|| {
-        let known = [names, further].concat().join(", ");
-        ApiError::invalid(format!("state: found {:?}, expected one of {known}", format!("{word:.40}")))
-    })
+    names
 }
 
 /// Learns the names of an enum's variants from its `Deserialize`, so that no list of them can become outdated.

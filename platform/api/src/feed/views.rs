@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use codeco_protocol::api::{ApiRole, EventType, NodeStatus, ReplicaPhase};
+use codeco_protocol::api::{ApiRole, AppHealth, EventType, NodeStatus, Problem, ReplicaPhase, StatusReason};
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName, ServiceName};
 use codeco_protocol::units::WallTime;
 use serde::{Deserialize, Serialize};
@@ -271,6 +271,9 @@ pub enum AttentionCause {
 pub struct Attention {
     /// Its cause.
     pub cause: AttentionCause,
+    /// For applications: the exact reason, as in their `problems`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<StatusReason>,
     /// The trouble, in words.
     pub message: String,
     /// The time at which it began for the first subject, if that is known.
@@ -326,22 +329,6 @@ pub struct ChangesView {
     pub warnings: Vec<String>,
 }
 
-/// The health of an application.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub enum AppHealth {
-    /// Every replica is ready or has finished.
-    Well,
-    /// It starts, is rolled out, moves or is deleted.
-    Changing,
-    /// A replica has failed, is lost, or finds no place.
-    Short,
-    /// Its rollout has stopped, or the last run of a job has failed.
-    Failed,
-    /// The replicas that it lacks are in clusters that are not heard, or its home is not heard during a rollout.
-    Unknown,
-}
-
 /// An application in one line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -365,6 +352,9 @@ pub struct AppRow {
     /// The reason why it is not well.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
+    /// Its problems, the most serious first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<Problem>,
 }
 
 /// A node in one line.
@@ -404,6 +394,9 @@ pub struct ReplicaRow {
     pub node: Option<NodeName>,
     /// Phase.
     pub phase: ReplicaPhase,
+    /// True if it is `Starting` after a crash.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restarting: bool,
     /// The time since which it has this phase.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<WallTime>,

@@ -68,6 +68,21 @@ mod tests {
     }
 
     #[test]
+    fn drain_finds_no_place_in_the_place_that_it_leaves() {
+        let standing = |other: LeadAnswer, leaving: &str| {
+            let findings = vec![finding("own", &[], one_node(None)), finding("other", &[], other)];
+            let survey = Survey { known: 2, allowed: 2, findings, warnings: Vec::new() };
+            survey.elsewhere(&leaving.parse().unwrap()).standing
+        };
+        for leaving in ["own", "own/n"] {
+            assert_eq!(standing(one_node(None), leaving), Standing::Fits);
+            assert_eq!(standing(one_node(Some("no camera")), leaving), Standing::Refused);
+            assert_eq!(standing(LeadAnswer::Silent(String::new()), leaving), Standing::Silent);
+        }
+        assert_eq!(standing(one_node(Some("no camera")), "own/m"), Standing::Fits);
+    }
+
+    #[test]
     fn silent_and_unasked_clusters_are_neither_able_nor_barred() {
         let findings = vec![
             finding("full-of-it", &[], one_node(Some("not enough cpu"))),

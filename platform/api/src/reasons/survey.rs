@@ -4,7 +4,10 @@ use codeco_protocol::api::Standing;
 use codeco_protocol::ids::ClusterName;
 use serde::{Deserialize, Serialize};
 
-use super::Refusal;
+use super::{Place, Refusal, WhyNotView};
+
+/// Maximum number of places that an answer about all others names.
+const REASONS_MAX: usize = 8;
 
 /// The present answers of clusters about one replica.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -63,6 +66,50 @@ pub struct NodeVerdict {
     pub standing: Standing,
     /// Every filter that it fails.
     pub reasons: Vec<String>,
+}
+
+impl Survey {
+    /// Answers whether a place other than `leaving` could take the replica now: `Fits` or `Refused`, or `Silent` if a
+    /// cluster that might has not told.
+    #[must_use]
+    pub fn elsewhere(&self, leaving: &Place) -> WhyNotView {
+        let asked = self.findings.iter().filter(|finding| finding.answer != LeadAnswer::NotAsked);
+        let mut is_complete = asked.count() >= self.allowed as usize;
+        let mut reasons = Vec::new();
+        for finding in &self.findings {
+            let cluster = &finding.cluster;
+            if *cluster == leaving.cluster && leaving.node.is_none() {
+                continue;
+            }
+            if let Some(reason) = finding.reasons.first() {
+                reasons.push(format!("{cluster}: {reason}"));
+                continue;
+            }
+            let Some(verdicts) = finding.verdicts() else {
+                is_complete = false;
+                continue;
+            };
+            let is_left = |node: &&NodeVerdict| {
+                *cluster == leaving.cluster
+                    && leaving.node.as_ref().is_some_and(|name| name.as_str() == node.name)
+            };
+            for node in verdicts.nodes.iter().filter(|node| !is_left(node)) {
+                if node.standing == Standing::Fits {
+                    let sentence = format!("{cluster}/{} could take it", node.name);
+                    return WhyNotView { standing: Standing::Fits, sentence, reasons: Vec::new() };
+                }
+                reasons
+                    .extend(node.reasons.first().map(|reason| format!("{cluster}/{}: {reason}", node.name)));
+            }
+        }
+        reasons.truncate(REASONS_MAX);
+        let (standing, sentence) = if is_complete {
+            (Standing::Refused, "no other node can take it")
+        } else {
+            (Standing::Silent, "no other node is known that can take it, but some clusters have not answered")
+        };
+        WhyNotView { standing, sentence: sentence.to_owned(), reasons }
+    }
 }
 
 impl ClusterFinding {

@@ -121,6 +121,9 @@ pub struct WhyNotQuery {
     pub cluster: Option<ClusterName>,
     /// One node of the cluster.
     pub node: Option<NodeName>,
+    /// Ask instead whether any other place could take the replica now, as a drain of this place would.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub elsewhere: Option<bool>,
 }
 
 /// The reason why a replica is not in one place.

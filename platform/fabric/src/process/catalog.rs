@@ -130,6 +130,10 @@ catalog! {
         "Replicas that do not run, because the node of their data cannot take them.";
     APP_ROLLED_BACK: Gauge "app_rolled_back" ["app_namespace", "app"], "homes",
         "1 from an automatic rollback of an application until its next change.";
+    APP_HEALTH: Gauge "app_health" ["app_namespace", "app", "health"], "homes",
+        "1 for the health of an application: Healthy, Progressing, Degraded, Failed or Unknown.";
+    APP_PROBLEM: Gauge "app_problem" ["app_namespace", "app", "reason"], "homes",
+        "1 for the reason of each problem of an application.";
     APP_RUNS: Counter "app_runs" ["app_namespace", "app", "app_service", "result"], "agents",
         "Runs of a job that have ended on this node.";
     APP_LAST_SUCCESS_TIMESTAMP_SECONDS: Gauge "app_last_success_timestamp_seconds"

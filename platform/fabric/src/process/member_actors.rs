@@ -1,6 +1,7 @@
 //! A member's actors as operators see them: views, metrics, events, and restarts by order.
 
 use codeco_protocol::api::{ActorView, EventType};
+use codeco_protocol::compat::sentences::{ACTOR_FAILED, actor_failure_in};
 use codeco_protocol::units::Micros;
 
 use super::Member;
@@ -12,8 +13,6 @@ use crate::supervision::{Event, EventKind};
 
 /// The reason of the event of a failure.
 const FAILED: &str = "ActorFailed";
-/// The words before the cause in that event's message.
-const FAILED_PREFIX: &str = "failed: ";
 
 impl Member {
     /// Returns the API views of this member's actors.
@@ -39,7 +38,7 @@ impl Member {
     pub(super) fn recall_actor_failures(&self) {
         let mut failures = Vec::new();
         for event in self.events.list().into_iter().filter(|event| event.reason == FAILED) {
-            let cause = event.message.strip_prefix(FAILED_PREFIX).unwrap_or(&event.message);
+            let cause = actor_failure_in(&event.message);
             let times = std::iter::once(event.first_at).chain((event.count > 1).then_some(event.at));
             failures.extend(
                 times.map(|at| (event.object.name.clone(), PastFailure { at, cause: cause.to_owned() })),
@@ -73,7 +72,7 @@ impl Member {
         match kind {
             EventKind::Started | EventKind::Stopped => tracing::debug!(%child, ?kind, "actor"),
             EventKind::Failed { reason } => {
-                record(EventType::Warning, FAILED, format!("{FAILED_PREFIX}{reason}"));
+                record(EventType::Warning, FAILED, format!("{ACTOR_FAILED}{reason}"));
             }
             EventKind::Restarting { .. } => {
                 record(EventType::Normal, "ActorRestarting", "is started again by its supervisor".into());

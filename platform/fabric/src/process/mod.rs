@@ -39,6 +39,6 @@ pub use metrics::{Metric, MetricKind, MetricSpec, Samples, fleet_name, render, w
 pub use paths::{parse_arguments, path_warnings};
 pub use periodic::{Cadence, IntervalBounds, Routine, change_driven_child, periodic_child, routine_child};
 pub use profile::MembershipProfile;
-pub use readiness::{GIVEN_UP, Readiness};
+pub use readiness::Readiness;
 pub use relays::RelayStatus;
 pub use state_folder::make_private;

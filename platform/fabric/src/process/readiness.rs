@@ -3,12 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use codeco_protocol::compat::sentences::GIVEN_UP;
 use parking_lot::Mutex;
 
 use crate::mailbox::Introspection;
-
-/// The end of the reason that `/readyz` gives for an actor that keeps failing.
-pub const GIVEN_UP: &str = "is given up on";
 
 /// The readiness conditions of a process. Cheap to clone.
 #[derive(Debug, Clone)]

@@ -1,10 +1,12 @@
 //! API views of applications and their replicas.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::{AppHealth, Problem, StatusReason};
 use crate::api::{DataPolicy, Each, Partition, Profile, RolledBack, RolloutView, ScalingLimits};
 use crate::carbon::Consumption;
 use crate::gossip::EnergySource;
@@ -69,12 +71,21 @@ pub struct AppView {
     pub name: AppName,
     /// Unique id; changes if the application is deleted and created again.
     pub uid: AppUid,
+    /// The labels of its manifest.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
     /// Generation of the latest specification.
     pub generation: u64,
     /// Generation that has been acted on.
     pub observed_generation: u64,
-    /// Current phase.
+    /// Current phase, which only counts ready replicas. `health` also covers rollouts, jobs and sources.
     pub phase: AppPhase,
+    /// Overall health. Members of 0.3.0 do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<AppHealth>,
+    /// Its problems, the most serious first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<Problem>,
     /// Main optimisation goal of placement.
     pub profile: Profile,
     /// Replicas wanted. One that is added for the load counts once it is ready, or has failed.
@@ -155,18 +166,27 @@ impl fmt::Display for ObjectView {
 }
 
 impl AppView {
-    /// Returns the state in one word: the phase, or for an application of jobs at rest `Scheduled` or `Finished`.
+    /// Returns the state in one word. It is the health, or a more exact word for a healthy or progressing application.
     #[must_use]
     pub fn status(&self) -> String {
         // An application that is scaled to zero has not finished.
-        let is_at_rest =
-            self.phase == AppPhase::Running && self.replicas_finished >= self.replicas_wanted.max(1);
+        let is_idle = self.replicas_finished >= self.replicas_wanted.max(1);
         let has_schedule = self.services.iter().any(|service| service.job == Some(JobKind::Scheduled));
-        match (is_at_rest, has_schedule) {
-            (true, true) => "Scheduled".to_owned(),
-            (true, false) => "Finished".to_owned(),
-            (false, _) => format!("{:?}", self.phase),
+        match (self.health, self.phase) {
+            (Some(health @ (AppHealth::Failed | AppHealth::Short | AppHealth::Unknown)), _)
+            | (Some(health @ AppHealth::Changing), AppPhase::Running | AppPhase::Degraded) => {
+                health.label().to_owned()
+            }
+            (_, AppPhase::Running) if is_idle && has_schedule => "Scheduled".to_owned(),
+            (_, AppPhase::Running) if is_idle => "Finished".to_owned(),
+            (_, phase) => format!("{phase:?}"),
         }
+    }
+
+    /// Returns the problem of a rollout that has stopped, if one has.
+    #[must_use]
+    pub fn stopped_rollout(&self) -> Option<&Problem> {
+        self.problems.iter().find(|problem| problem.reason == StatusReason::RolloutStopped)
     }
 
     /// Returns the numbers of ready and of wanted replicas, as people are shown them. Jobs at rest count only in an
@@ -206,8 +226,8 @@ pub struct EnergyView {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub private_in: Vec<ClusterName>,
     /// Energy and carbon by service.
-    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
-    pub services: std::collections::BTreeMap<String, Consumption>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub services: BTreeMap<String, Consumption>,
     /// Energy and carbon of the last 24 hours, if the hub reads a Prometheus.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_day: Option<Consumption>,
@@ -266,6 +286,9 @@ pub struct IntentView {
 pub struct ServiceView {
     /// Name.
     pub name: ServiceName,
+    /// The labels of its pods.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
     /// Replicas wanted.
     pub replicas_wanted: u32,
     /// Replicas ready.
@@ -398,6 +421,9 @@ pub struct ReplicaView {
     /// True while it is being added for the load. Its application is ready without it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub scaling_up: bool,
+    /// True for a second copy of the replica, as during an update or a move.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub extra_copy: bool,
     /// Fencing token, `epoch.mandate.term.attempt`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
@@ -408,6 +434,9 @@ pub struct ReplicaView {
     pub since: WallTime,
     /// Number of restarts of its processes.
     pub restarts: u32,
+    /// The reason for the phase, if there is a specific one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<StatusReason>,
     /// Details about the phase.
     #[serde(default)]
     pub message: String,

@@ -9,6 +9,7 @@ mod difference;
 mod doctor;
 mod endpoint;
 mod fleet;
+mod health;
 mod line;
 mod links;
 mod list;
@@ -47,6 +48,7 @@ pub use fleet::{
     ClusterEnergy, ClusterStatus, ClusterView, ElectorateView, EventObject, EventType, EventView, FactSource,
     FactView, NodeStatus, NodeView, VoterView,
 };
+pub use health::{AppHealth, Problem, StatusReason};
 pub use line::JsonLine;
 pub use links::{LinkSource, LinkStatus, LinkView};
 pub use list::{ErrorBody, List, Referral, ReferredAgent};

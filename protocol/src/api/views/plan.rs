@@ -49,6 +49,9 @@ pub struct PlannedReplica {
     /// it fit.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
+    /// For a replica that would wait: the kind of obstacle.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<super::StatusReason>,
     /// The clusters considered, with the parts of their scores; best first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub candidates: Vec<Candidate>,

@@ -1,8 +1,9 @@
 //! Judges whether a change of an application is done. `codeco apply --wait` and the status of a `CodecoApp` object
 //! both follow this judgement.
 
-use super::{AppView, Condition, ConditionStatus, JobKind, ReplicaPhase, ReplicaView, RolloutPhase};
-use crate::image_pulls::ImageFailure;
+use super::{
+    AppView, Condition, ConditionStatus, JobKind, ReplicaPhase, ReplicaView, RolloutPhase, StatusReason,
+};
 
 /// The state of a change. Each text names what it waits for, or what has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,7 +90,7 @@ impl AppView {
             .min_by_key(|replica| (replica.phase == ReplicaPhase::Stopping, replica.message.is_empty()));
         let rollout = self.rollouts.iter().find(|rollout| rollout.phase != RolloutPhase::Complete);
         // A copy that must stop first stays ready while its successor's image is pulled, or cannot be.
-        let without_image = replicas.iter().find(|it| ImageFailure::named_in(&it.message).is_some());
+        let without_image = replicas.iter().find(|it| it.reason == Some(StatusReason::ImageUnavailable));
         let first = first.or_else(|| replicas.iter().find(|it| !it.message.is_empty()));
         let why = without_image
             .map(ReplicaView::clause)

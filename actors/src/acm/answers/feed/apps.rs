@@ -3,17 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use codeco_api::feed::{AppHealth, ClusterHealth};
+use codeco_api::feed::AppHealth;
 use codeco_fabric::clock::{boot_now, wall_now};
-use codeco_membership::Liveness;
 use codeco_placement::home::Home;
-use codeco_protocol::api::{ReplicaPhase, ReplicaView};
+use codeco_protocol::api::{ReplicaPhase, ReplicaView, StatusReason};
 use codeco_protocol::ids::{AppName, AppUid, ClusterName, MemberId};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 
 use super::super::copies::Copies;
 use super::super::fleet::MemberFleet;
-use super::super::node_views::liveness;
 use super::super::reachability::CallingApps;
 use super::super::replica_views::replica_views;
 use super::super::views::{AppSnapshot, app_view, snapshot_of};
@@ -22,9 +20,10 @@ use super::other_homes::{HomeAnswer, OtherHomes};
 use super::places::UNHEARD_FOR_MS;
 use super::recorder::RETRY;
 use super::scaled::ScaledApps;
+use super::sourced::SourcedApps;
 use crate::acm::changes::{
-    AppKey, AppState, ChangeLog, Changes, Circumstances, ClusterTrouble, Dated, Hearing, HomeNews, HomeWatch,
-    Lineage, Outcome, REFUSED, ReplicaKey, ReplicaState, Source, Voice, judge_app,
+    AppKey, AppState, ChangeLog, Changes, Circumstances, Dated, Hearing, HomeNews, HomeWatch, Lineage,
+    Outcome, REFUSED, ReplicaKey, ReplicaState, Voice, assess_app,
 };
 use crate::acm::directory::Directory;
 
@@ -35,27 +34,28 @@ const FOREIGN_PAUSE: Micros = Micros::from_secs(3);
 /// Time for which those looks go on without any progress.
 const FOREIGN_FOR: Micros = Micros::from_secs(60);
 
-/// Returns this member's contact with a cluster, as its log has it.
-pub(super) fn hearing_of(log: &ChangeLog, cluster: &ClusterName) -> Hearing {
-    match log.clusters.confirmed(cluster).map(|state| (state.health, state.trouble)) {
-        None | Some((ClusterHealth::Silent | ClusterHealth::Unknown, _)) => Hearing::Silent,
-        Some((_, Some(ClusterTrouble::NoLead))) => Hearing::Leaderless,
-        Some(_) => Hearing::Led,
-    }
-}
-
 /// An application that is not well.
 #[derive(Debug)]
 struct Unsettled {
     name: AppName,
     health: AppHealth,
-    /// Its generation, its replicas that are ready and that wait for a wave, and the time at which they last changed.
-    progress: (u64, u32, usize),
+    progress: Progress,
+    /// The time at which `progress` last changed.
     progressed_at: BootTime,
     /// The time at which it must be judged again although nothing happens.
     due: Option<BootTime>,
     /// The clusters of its replicas that are not ready.
     clusters: Vec<ClusterName>,
+}
+
+/// The counts whose change shows that an application is not stuck.
+#[derive(Debug, PartialEq, Eq)]
+struct Progress {
+    generation: u64,
+    serving: u32,
+    outdated: usize,
+    draining: usize,
+    awaiting_wave: usize,
 }
 
 /// The sources of one round of judgements.
@@ -66,8 +66,6 @@ struct Round<'a> {
     reachable: &'a BTreeSet<ClusterName>,
     /// The voice for the applications of other homes.
     foreign_voice: Voice,
-    /// Tells whether another home has itself answered for its applications.
-    has_answered: &'a dyn Fn(MemberId) -> bool,
 }
 
 /// A part of the home's state.
@@ -90,10 +88,9 @@ pub(super) struct Apps {
     unsettled: BTreeMap<AppUid, Unsettled>,
     scaled: ScaledApps,
     calling: CallingApps,
+    sourced: SourcedApps,
     /// The time before which the home is not asked again, after it has not answered.
     paused_until: BootTime,
-    /// True once an application that is new to the log has been left out, because its cluster is not heard yet.
-    pub(super) has_skipped: bool,
 }
 
 fn key_of(snapshot: &AppSnapshot) -> AppKey {
@@ -130,8 +127,8 @@ impl Apps {
             unsettled: BTreeMap::new(),
             scaled: ScaledApps::default(),
             calling: CallingApps::default(),
+            sourced: SourcedApps::default(),
             paused_until: BootTime(0),
-            has_skipped: false,
         }
     }
 
@@ -155,10 +152,11 @@ impl Apps {
         self.queue.extend(apps);
     }
 
-    /// Queues the applications whose scalers or callers report another problem.
+    /// Queues the applications whose scalers, callers or sources report another problem.
     pub(super) fn touch_impaired(&mut self) {
         self.queue.extend(self.scaled.changed(&self.fleet));
         self.queue.extend(self.calling.changed(&self.fleet.member.shared_state));
+        self.queue.extend(self.sourced.changed(&self.fleet.member.shared_state));
     }
 
     /// Queues the applications that lack replicas in clusters whose contact has changed. Their patience begins anew.
@@ -197,6 +195,7 @@ impl Apps {
         for key in old {
             self.scaled.forget(&key);
             self.calling.forget(&key);
+            self.sourced.forget(&key);
             log.set_app(now, &key, None, Voice::Quiet, None);
             self.set_replicas(log, &key, self.foreign_rows(), &[], Voice::Quiet);
         }
@@ -273,13 +272,7 @@ impl Apps {
         let copies = self.gossiped_copies(&snapshots);
         let successors: Vec<_> = gone.iter().map(|key| self.other_home_of(key)).collect();
         let log = &mut changes.log();
-        let round = Round {
-            changes,
-            copies: &copies,
-            reachable: &reachable,
-            foreign_voice: Voice::Told,
-            has_answered: &|_| true,
-        };
+        let round = Round { changes, copies: &copies, reachable: &reachable, foreign_voice: Voice::Told };
         for snapshot in &snapshots {
             self.judge(log, &round, snapshot);
         }
@@ -287,7 +280,7 @@ impl Apps {
             let own = log.apps.get(key).filter(|state| state.home.is_none()).cloned();
             match (own, successor) {
                 (Some(state), Some(home)) => {
-                    let mut state = state.out_of_reach(wall_now());
+                    let mut state = state.out_of_reach(key, wall_now());
                     state.home = Some(Box::new(home));
                     log.set_app(wall_now(), key, Some(state), Voice::Quiet, None);
                 }
@@ -299,7 +292,7 @@ impl Apps {
     }
 
     fn gossiped_copies(&self, snapshots: &[AppSnapshot]) -> Copies {
-        Copies::of(&self.fleet.member.shared_state, boot_now(), &snapshots.iter().map(|it| it.uid).collect())
+        Copies::with_sources(&self.fleet.member.shared_state, boot_now(), snapshots)
     }
 
     /// Returns the member that has become the home of a name that this one no longer has.
@@ -315,13 +308,8 @@ impl Apps {
     pub(super) fn take_answer(&mut self, changes: &Changes, log: &mut ChangeLog, answer: &HomeAnswer) {
         let snapshots = answer.snapshots.as_deref().unwrap_or_default();
         let copies = self.gossiped_copies(snapshots);
-        let round = Round {
-            changes,
-            copies: &copies,
-            reachable: &BTreeSet::new(),
-            foreign_voice: Voice::Told,
-            has_answered: &|_| answer.is_complete,
-        };
+        let round =
+            Round { changes, copies: &copies, reachable: &BTreeSet::new(), foreign_voice: Voice::Told };
         for snapshot in snapshots {
             if !self.watch.owns(snapshot.uid) {
                 self.judge(log, &round, snapshot);
@@ -339,13 +327,8 @@ impl Apps {
     /// Enters what an agent has seen of all applications.
     pub(super) fn take_look(&mut self, changes: &Changes, log: &mut ChangeLog, seen: &AppsSeen) {
         let voice = Lookout::of(&self.fleet.member).voice_for(&seen.namespaces);
-        let round = Round {
-            changes,
-            copies: &seen.copies,
-            reachable: &BTreeSet::new(),
-            foreign_voice: voice,
-            has_answered: &|home| seen.has_answer_of(home),
-        };
+        let round =
+            Round { changes, copies: &seen.copies, reachable: &BTreeSet::new(), foreign_voice: voice };
         let is_seen = |key: &AppKey| seen.namespaces.is_empty() || seen.namespaces.contains(&key.namespace);
         for snapshot in &seen.snapshots {
             // The home may have removed one of its own since the look.
@@ -376,6 +359,7 @@ impl Apps {
         }
         self.scaled.forget(key);
         self.calling.forget(key);
+        self.sourced.forget(key);
         // Namesakes of other namespaces only begin their patience anew.
         let namesakes = self.unsettled.extract_if(.., |_, app| app.name == key.name);
         self.queue.extend(namesakes.map(|(uid, _)| uid));
@@ -383,27 +367,13 @@ impl Apps {
 
     fn put_out_of_reach(&self, log: &mut ChangeLog, key: &AppKey, voice: Voice) {
         let now = wall_now();
-        let state = log.apps.get(key).map(|state| state.out_of_reach(now));
+        let state = log.apps.get(key).map(|state| state.out_of_reach(key, now));
         if log.set_app(now, key, state, voice, None) != Outcome::Held && self.is_hub() {
             for replica in log.replicas_of(key) {
-                let state = ReplicaState::new(ReplicaPhase::Unknown, now, now);
+                let state = ReplicaState::unknown(now);
                 log.set_replica(now, &replica, Some(state), Voice::Quiet);
             }
         }
-    }
-
-    fn source_of(&self, round: &Round<'_>, snapshot: &AppSnapshot) -> Source {
-        if snapshot.home.is_none() {
-            return Source::OwnHome;
-        }
-        let home = snapshot.app.epoch.owner;
-        let shared_state = &self.fleet.member.shared_state;
-        let is_heard = match shared_state.with_views(|views| liveness(shared_state, views.get(home)?)) {
-            Some(Liveness::Alive) => true,
-            // An agent's verdict on a member of another cluster may only mean that they are no longer connected.
-            _ => (round.has_answered)(home),
-        };
-        if is_heard { Source::OtherHome } else { Source::Backup }
     }
 
     fn judge(&mut self, log: &mut ChangeLog, round: &Round<'_>, snapshot: &AppSnapshot) {
@@ -414,10 +384,18 @@ impl Apps {
         let mut view = app_view(snapshot, &rows, round.copies);
         view.conditions.extend(self.scaled.enter(&self.fleet, &key, snapshot));
         self.calling.enter(&self.fleet.member.shared_state, &key, &snapshot.app, &mut view);
+        if self.is_hub() {
+            self.sourced.enter(&self.fleet.member.shared_state, &key, snapshot);
+        }
         let repeated = self.watch.repeated_by(snapshot.uid, view.generation);
-        let lineage = Lineage::of(&snapshot.app, &view, &rows, repeated);
-        let progress =
-            (view.generation, view.replicas_ready + view.replicas_finished, lineage.count_awaiting_wave());
+        let lineage = Lineage::of(&snapshot.app, &snapshot.changes, &rows, repeated);
+        let progress = Progress {
+            generation: view.generation,
+            serving: view.replicas_ready + view.replicas_finished,
+            outdated: rows.iter().filter(|row| lineage.is_outdated(row)).count(),
+            draining: rows.iter().filter(|row| log.is_draining(row)).count(),
+            awaiting_wave: rows.iter().filter(|row| row.reason == Some(StatusReason::WaitingForWave)).count(),
+        };
         let earlier = self.unsettled.remove(&snapshot.uid).filter(|earlier| earlier.progress == progress);
         let is_foreign = snapshot.home.is_some();
         // A replica that an agent finds refused at its first look has not begun to wait just now.
@@ -427,16 +405,20 @@ impl Apps {
         let own_cluster = self.fleet.member.shared_state.own.cluster();
         let hearing = |cluster: &ClusterName| {
             let is_reached = own_cluster != Some(cluster) && round.reachable.contains(cluster);
-            if is_reached { Hearing::Led } else { hearing_of(log, cluster) }
+            if is_reached { Hearing::Led } else { log.hearing(cluster) }
         };
         let before = log.apps.get(&key);
-        let source = self.source_of(round, snapshot);
         let waited = now.since(progressed_at);
-        let (mut state, patience) = judge_app(
-            &view,
-            &rows,
-            &Circumstances { now: wall, lineage: &lineage, source, hearing: &hearing, waited, before },
-        );
+        let circumstances = Circumstances {
+            now: wall,
+            lineage: &lineage,
+            origin: snapshot.origin,
+            hearing: &hearing,
+            is_draining: &|row| log.is_draining(row),
+            waited,
+            before,
+        };
+        let (mut state, patience) = assess_app(&view, &rows, &circumstances);
         state.home = is_foreign.then(|| Box::new(snapshot.app.epoch.owner));
         let health = state.health;
         if health != AppHealth::Well {
@@ -456,10 +438,6 @@ impl Apps {
         }
 
         let is_first_sight = before.is_none() && snapshot.app.created < log.begun();
-        if is_first_sight && log.is_catching_up() && health != AppHealth::Well && self.is_hub() {
-            self.has_skipped = true;
-            return;
-        }
         let voice = match (is_first_sight, is_foreign) {
             (true, _) => Voice::Quiet,
             (false, true) => round.foreign_voice,
@@ -512,7 +490,7 @@ impl Apps {
             };
             // A row that stands for a copy in an unknown cluster would repeat the copy's own.
             if is_kept(&key) && (kept == Rows::All || row.phase != ReplicaPhase::Unknown) {
-                new.entry(key).or_insert_with(|| ReplicaState::new(row.phase, row.since, now));
+                new.entry(key).or_insert_with(|| ReplicaState::new(row.phase, row.restarts, row.since, now));
             }
         }
         log.replace_replicas(now, &old, &new, voice);

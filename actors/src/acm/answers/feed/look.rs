@@ -24,7 +24,6 @@ use tokio::time::timeout;
 use super::super::copies::Copies;
 use super::super::fleet::MemberFleet;
 use super::super::views::AppSnapshot;
-use super::apps::hearing_of;
 use super::recorder::{Heard, Inbox};
 use crate::acm::changes::{ChangeLog, Changes, ClusterQuery, ClusterReport, Hearing, Voice};
 
@@ -106,7 +105,7 @@ impl Lookout {
         }
         let foreign = log.apps.iter().filter(|row| row.state.home.is_some());
         for (key, state) in
-            foreign.map(|row| (row.key.clone(), row.state.out_of_reach(now))).collect::<Vec<_>>()
+            foreign.map(|row| (row.key.clone(), row.state.out_of_reach(row.key, now))).collect::<Vec<_>>()
         {
             log.set_app(now, &key, Some(state), Voice::Quiet, None);
         }
@@ -178,7 +177,7 @@ impl ClustersSeen {
         let unnamed: Vec<_> = known.filter(|name| name != own && !self.names.contains(name)).collect();
         for name in unnamed {
             // Without its lead an agent hears of no other cluster.
-            if hearing_of(log, own) == Hearing::Led {
+            if log.hearing(own) == Hearing::Led {
                 log.replace_replicas(
                     now,
                     &copies.remove(&name).unwrap_or_default(),
@@ -194,7 +193,7 @@ impl ClustersSeen {
             self.names.remove(&report.cluster);
             let there = copies.remove(&report.cluster).unwrap_or_default();
             // A cluster that was unknown has not changed just now; only this agent has learned of it.
-            let was_heard = hearing_of(log, &report.cluster) != Hearing::Silent;
+            let was_heard = log.hearing(&report.cluster) != Hearing::Silent;
             log.adopt(now, report, &there, if was_heard { voice } else { Voice::Quiet });
         }
         for name in &self.names {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `recorder` | the actor that feeds the log |
 //! | `places`, `apps` | its judgement of clusters, nodes and hubs; of applications and replicas |
-//! | `scaled` | the applications to judge again when the problem of a scaler changes |
+//! | `scaled`, `sourced` | the applications to assess again when a scaler's problem or a source changes |
 //! | `other_homes` | a hub's questions to the homes of applications that are not its own |
 //! | `look` | an agent's questions to other clusters, while somebody reads its log |
 //! | `times` | the true times of conditions |
@@ -15,6 +15,7 @@ mod other_homes;
 mod places;
 mod recorder;
 mod scaled;
+mod sourced;
 mod times;
 
 use std::sync::Arc;
@@ -22,12 +23,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use codeco_api::feed::{
-    AppHealth, AppRow, ChangesQuery, ChangesView, Feed, MemberTraits, NodeRow, NodeStates, ReplicaRow,
-    RowQuery, SummaryView, UpdateView, state_named,
+    AppRow, AppStates, ChangesQuery, ChangesView, Feed, MemberTraits, NodeRow, NodeStates, ReplicaRow,
+    ReplicaStates, RowQuery, SummaryView, UpdateView,
 };
 use codeco_api::fleet::{ApiError, Filter};
 use codeco_fabric::clock::wall_now;
-use codeco_protocol::api::{List, ReplicaPhase};
+use codeco_protocol::api::List;
 use codeco_protocol::ids::{ClusterName, Namespace};
 use codeco_protocol::units::WallTime;
 use tokio::sync::Semaphore;
@@ -134,7 +135,7 @@ impl Feed for MemberFleet {
     }
 
     async fn app_rows(&self, namespaces: &[Namespace], query: &RowQuery) -> Result<List<AppRow>, ApiError> {
-        let health: Option<AppHealth> = query.state.as_deref().map(state_named).transpose()?;
+        let state = query.state.as_deref().map(AppStates::named).transpose()?;
         let past = self.prepare(namespaces, query.at, query.cluster.as_ref()).await;
         let (mut rows, warnings) =
             self.change_log().log().app_rows(&past.reading(namespaces), query.cluster.as_ref());
@@ -142,7 +143,7 @@ impl Feed for MemberFleet {
         rows.retain(|row| {
             fits(query.namespace.as_ref(), Some(&row.namespace))
                 && fits(query.app.as_ref(), Some(&row.name))
-                && fits(health.as_ref(), Some(&row.health))
+                && state.as_ref().is_none_or(|state| state.include_row(row))
                 && search.finds(|| format!("{}/{}", row.namespace, row.name))
         });
         Ok(page("AppRow", rows, [warnings, past.warnings], query, |row| {
@@ -171,7 +172,7 @@ impl Feed for MemberFleet {
         namespaces: &[Namespace],
         query: &RowQuery,
     ) -> Result<List<ReplicaRow>, ApiError> {
-        let phase: Option<ReplicaPhase> = query.state.as_deref().map(state_named).transpose()?;
+        let state = query.state.as_deref().map(ReplicaStates::named).transpose()?;
         let past = self.prepare(namespaces, query.at, query.cluster.as_ref()).await;
         let (mut rows, warnings) = self.change_log().log().replica_rows(&past.reading(namespaces));
         let search = query.search();
@@ -180,7 +181,7 @@ impl Feed for MemberFleet {
                 && fits(query.app.as_ref(), Some(&row.app))
                 && fits(query.cluster.as_ref(), row.cluster.as_ref())
                 && fits(query.node.as_ref(), row.node.as_ref())
-                && fits(phase.as_ref(), Some(&row.phase))
+                && state.as_ref().is_none_or(|state| state.include_row(row))
                 && search.finds(|| format!("{}/{}/{}-{}", row.namespace, row.app, row.service, row.index))
         });
         let key = |row: &ReplicaRow| {

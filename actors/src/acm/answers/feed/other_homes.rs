@@ -20,6 +20,7 @@ use super::super::fleet::MemberFleet;
 use super::super::views::AppSnapshot;
 use super::recorder::{Heard, Inbox};
 use crate::acm::apps::Window;
+use crate::acm::changes::Origin;
 use crate::acm::directory::Directory;
 
 /// Maximum number of homes that are asked at once.
@@ -169,13 +170,8 @@ impl MemberFleet {
                 }
             }
         }
-        let snapshot = |(uid, app)| AppSnapshot {
-            uid,
-            app,
-            changes: Vec::new(),
-            without_source: Default::default(),
-            home: Some(name.clone()),
-        };
+        let origin = if is_complete { Origin::OtherHome } else { Origin::Backup };
+        let snapshot = |(uid, app)| AppSnapshot::foreign(uid, app, name.clone(), origin);
         let snapshots = apps.map(|apps| apps.into_iter().map(snapshot).collect());
         HomeAnswer { home, snapshots, is_complete, is_connected: shared_state.link(home).is_some() }
     }

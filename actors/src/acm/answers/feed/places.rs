@@ -17,7 +17,6 @@ use codeco_protocol::units::{BootTime, Micros, WallTime};
 use super::super::node_views::{aged_for, is_full, is_too_old, liveness, node_status};
 use super::super::replica_views::phases_on;
 use super::super::views::count;
-use super::apps::hearing_of;
 use crate::acm::changes::{
     AppKey, ChangeLog, ClusterState, ClusterTrouble, Figures, HomeWatch, HubState, NodeKey, NodeState,
     ReplicaKey, ReplicaState, Upkeep, Voice,
@@ -219,9 +218,9 @@ impl Places {
             effects.members = members;
             for name in std::mem::take(&mut self.due) {
                 if shared_state.own.cluster().is_none_or(|own| *own == name) {
-                    let before = hearing_of(log, &name);
+                    let before = log.hearing(&name);
                     self.judge_cluster(&sight, log, &name);
-                    effects.hearing.extend((hearing_of(log, &name) != before).then_some(name));
+                    effects.hearing.extend((log.hearing(&name) != before).then_some(name));
                 }
             }
         });
@@ -429,7 +428,7 @@ fn foreign_copies(
             cluster: Some(node.cluster.clone()),
             node: Some(node.name.clone()),
         };
-        (key, ReplicaState::new(*phase, fact.since, sight.wall))
+        (key, ReplicaState::new(*phase, fact.state.restarts, fact.since, sight.wall))
     };
     copies.iter().filter(|(fact, _)| !watch.owns(fact.replica.app)).map(row).collect()
 }

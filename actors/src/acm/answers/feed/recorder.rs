@@ -288,7 +288,7 @@ impl Keeping {
             catch_up.progress = progress;
             catch_up.progressed_at = now;
         }
-        let is_complete = progress.0 == 0 && !self.apps.has_skipped;
+        let is_complete = progress.0 == 0;
         let patience = if is_complete { SETTLED_AFTER } else { GIVEN_UP_AFTER };
         now.since(catch_up.progressed_at) >= patience || now.since(catch_up.began) >= CATCHING_UP_MAX
     }

@@ -5,29 +5,33 @@ use super::*;
 use ReplicaPhase as P;
 
 /// A member with one application, which it judges after a long wait.
-struct Case {
-    member: Member,
-    lineage: Lineage,
-    source: Source,
+pub(super) struct Case {
+    pub(super) member: Member,
+    pub(super) lineage: Lineage,
+    pub(super) origin: Origin,
+    pub(super) is_draining: bool,
+    pub(super) waited: Micros,
     hearing: Hearing,
     generation: u64,
     _folder: tempfile::TempDir,
 }
 
 impl Case {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         Self {
             member: Member::start(folder.path(), 1),
             lineage: Lineage::default(),
-            source: Source::OwnHome,
+            origin: Origin::OwnHome,
             hearing: Hearing::Led,
+            is_draining: false,
+            waited: Micros::from_secs(600),
             generation: 1,
             _folder: folder,
         }
     }
 
-    fn judge(&self, at: u64, rows: &[ReplicaView]) -> AppState {
+    pub(super) fn judge(&self, at: u64, rows: &[ReplicaView]) -> AppState {
         let view = AppView {
             generation: self.generation,
             replicas_ready: rows.iter().any(|row| row.ready).into(),
@@ -37,15 +41,16 @@ impl Case {
         let circumstances = Circumstances {
             now: WallTime(at),
             lineage: &self.lineage,
-            source: self.source,
+            origin: self.origin,
+            is_draining: &|_| self.is_draining,
             hearing: &|_| self.hearing,
-            waited: Micros::from_secs(if self.hearing == Hearing::Led { 600 } else { 0 }),
+            waited: if self.hearing == Hearing::Led { self.waited } else { Micros::ZERO },
             before: self.member.log.apps.get(&app_key("a", 0)),
         };
-        judge_app(&view, rows, &circumstances).0
+        assess_app(&view, rows, &circumstances).0
     }
 
-    fn enter(&mut self, at: u64, rows: &[ReplicaView]) -> AppHealth {
+    pub(super) fn enter(&mut self, at: u64, rows: &[ReplicaView]) -> AppHealth {
         let state = self.judge(at, rows);
         let health = state.health;
         self.member.log.set_app(WallTime(at), &app_key("a", 0), Some(state), Voice::Told, None);
@@ -57,21 +62,21 @@ impl Case {
     }
 }
 
-fn web(index: u32) -> (codeco_protocol::ids::ServiceName, u32) {
+pub(super) fn web(index: u32) -> (codeco_protocol::ids::ServiceName, u32) {
     ("web".parse().unwrap(), index)
 }
 
 #[test]
 fn rollout_of_a_silent_home_is_not_well_while_old_copies_serve() {
     let mut case = Case::new();
-    case.source = Source::Backup;
+    case.origin = Origin::Backup;
     case.lineage.outdated.insert((web(0).0, 1));
     let old = ReplicaView { generation: Some(1), ..replica(P::Running) };
     let new = ReplicaView { generation: Some(2), ..replica(P::Starting) };
     assert_eq!(case.enter(2, &[new.clone(), old.clone()]), AppHealth::Unknown);
     assert_eq!(case.enter(3, &[ReplicaView { restarts: 3, ..new.clone() }, old.clone()]), AppHealth::Short);
     assert_eq!(case.trouble(None).since, None);
-    case.source = Source::OtherHome;
+    case.origin = Origin::OtherHome;
     assert_eq!(case.enter(4, &[new, old]), AppHealth::Changing);
 }
 
@@ -80,8 +85,8 @@ fn past_has_no_words_or_counts_of_a_later_time() {
     let mut case = Case::new();
     case.enter(2, &[replica(P::Pending)]);
     case.enter(9, &[ReplicaView { message: "n is cordoned".to_owned(), ..replica(P::Pending) }]);
-    assert!(case.trouble(None).message.ends_with("web-0 has no place: n is cordoned"));
-    assert!(case.trouble(Some(5)).message.ends_with("web-0 has no place"));
+    assert!(case.trouble(None).message.ends_with("enough free resources: n is cordoned"));
+    assert!(case.trouble(Some(5)).message.ends_with("enough free resources"));
     for (at, count) in [(10, 1), (20, 2)] {
         let lead = Some("n".parse().unwrap());
         let state = ClusterState {
@@ -99,12 +104,10 @@ fn past_has_no_words_or_counts_of_a_later_time() {
 #[test]
 fn wait_for_data_has_its_own_cause_and_time_and_a_wait_for_a_wave_is_no_trouble() {
     let mut case = Case::new();
-    case.lineage.awaits_wave.insert(web(0));
-    assert_eq!(case.enter(2, &[replica(P::Pending)]), AppHealth::Changing);
-    case.lineage.awaits_wave.clear();
+    let waiting = |reason| [ReplicaView { reason: Some(reason), ..replica(P::Pending) }];
+    assert_eq!(case.enter(2, &waiting(StatusReason::WaitingForWave)), AppHealth::Changing);
     case.enter(3, &[replica(P::Pending)]);
-    case.lineage.awaits_data.insert(web(0));
-    case.enter(4, &[replica(P::Pending)]);
+    case.enter(4, &waiting(StatusReason::WaitingForData));
     let trouble = case.trouble(None);
     assert_eq!((trouble.cause, trouble.since), (AttentionCause::AppsAwaitData, Some(WallTime(4))));
     assert!(trouble.next.contains("codeco uncordon"));
@@ -121,7 +124,7 @@ fn failed_run_stands_until_one_succeeds_or_the_application_changes() {
     assert_eq!(case.enter(5, &[at(P::Starting, 5)]), AppHealth::Failed);
     let trouble = case.trouble(None);
     assert_eq!((trouble.cause, trouble.since), (AttentionCause::RunFailed, Some(WallTime(2))));
-    assert_eq!(trouble.message, "the last run of app a/app-0 has failed");
+    assert_eq!(trouble.message, "the last run of job a/app-0/web-0 failed");
     assert_eq!(case.member.summary_at(None).counts.apps_failed, 1);
     assert_eq!(case.enter(6, &[at(P::Finished, 6)]), AppHealth::Well);
     assert_eq!(case.enter(7, &[at(P::Failed, 7)]), AppHealth::Failed);
@@ -151,7 +154,10 @@ fn cluster_without_a_lead_is_not_called_unheard() {
     case.hearing = Hearing::Leaderless;
     case.enter(2, &[replica(P::Lost)]);
     let row = case.member.log.app_rows(&Reading::present(&[]), None).0.remove(0);
-    assert_eq!(row.message.unwrap(), "web-0 is in cluster c-0, whose lead is not heard");
+    assert_eq!(
+        row.message.unwrap(),
+        "replica a/app-0/web-0 may still be running, but cluster c-0 has no leader"
+    );
 }
 
 #[test]
@@ -159,10 +165,13 @@ fn replica_without_a_cluster_is_unknown_while_its_home_is_not_heard() {
     let mut case = Case::new();
     let rows = [ReplicaView { cluster: None, ..replica(P::Pending) }];
     assert_eq!(case.judge(2, &rows).health, AppHealth::Short);
-    case.source = Source::Backup;
+    case.origin = Origin::Backup;
     assert_eq!(case.enter(2, &rows), AppHealth::Unknown);
     let row = case.member.log.app_rows(&Reading::present(&[]), None).0.remove(0);
-    assert_eq!(row.message.unwrap(), "web-0 has no known cluster, and its home is not heard");
+    assert_eq!(
+        row.message.unwrap(),
+        "replica a/app-0/web-0 has no known cluster, and its home is unreachable"
+    );
 }
 
 #[test]
@@ -175,12 +184,12 @@ fn cluster_that_an_agent_has_asked_in_vain_needs_attention() {
 #[test]
 fn taken_name_of_a_service_is_not_cured_by_lower_requests() {
     let mut case = Case::new();
-    let refused = |reason: &str| [ReplicaView { message: reason.to_owned(), ..replica(P::Pending) }];
-    case.enter(2, &refused("the Service db belongs to application shop in this cluster"));
+    let refused = |reason| [ReplicaView { reason: Some(reason), ..replica(P::Pending) }];
+    case.enter(2, &refused(StatusReason::ServiceNameTaken));
     let next = case.trouble(None).next;
     assert!(next.contains("another name") && !next.contains("requests"), "{next}");
     case.generation = 2;
-    case.enter(3, &refused("no node has enough memory"));
+    case.enter(3, &refused(StatusReason::InsufficientCapacity));
     assert!(case.trouble(None).next.contains("lower its requests"));
 }
 
@@ -188,11 +197,8 @@ fn taken_name_of_a_service_is_not_cured_by_lower_requests() {
 fn stopped_rollback_is_not_cured_by_another() {
     let mut case = Case::new();
     let rollback = super::super::states::Rollback { restored: 1, failure: None, at: None };
-    let state = AppState {
-        trouble: Some(super::super::states::AppTrouble::Stopped),
-        rollback: Some(rollback.into()),
-        ..case.judge(2, &[replica(P::Failed)])
-    };
+    case.lineage.failed_versions.push(web(0).0);
+    let state = AppState { rollback: Some(rollback.into()), ..case.judge(2, &[replica(P::Failed)]) };
     case.member.log.set_app(WallTime(2), &app_key("a", 0), Some(state), Voice::Told, None);
     let next = case.trouble(None).next;
     assert!(next.contains("`codeco history app/app-0 -n a`") && !next.contains("codeco rollback"), "{next}");
@@ -240,19 +246,24 @@ fn lack_of_a_source_needs_attention_although_every_replica_is_ready() {
         let circumstances = Circumstances {
             now: WallTime(2),
             lineage: &Lineage::default(),
-            source: Source::OwnHome,
+            origin: Origin::OwnHome,
+            is_draining: &|_| false,
             hearing: &|_| Hearing::Led,
             waited: Micros::from_secs(seconds),
             before: None,
         };
-        judge_app(&view, &[replica(P::Running)], &circumstances)
+        let without_source = (reason == "SourceMissing").then(|| "press/2 is stale".to_owned());
+        assess_app(&view, &[ReplicaView { without_source, ..replica(P::Running) }], &circumstances)
     };
     let (searching, patience) = judge("NoSource", 4);
     assert_eq!((searching.health, patience), (AppHealth::Changing, Some(Micros::from_secs(6))));
     assert_eq!(judge("NoSource", 10).0.health, AppHealth::Short);
     let state = judge("SourceMissing", 0).0;
     case.member.log.set_app(WallTime(2), &app_key("a", 0), Some(state), Voice::Told, None);
-    assert_eq!(case.trouble(None).message, "app a/app-0 is short of sources: press/2 is stale");
+    assert_eq!(
+        case.trouble(None).message,
+        "replica a/app-0/web-0 is running without its source: press/2 is stale"
+    );
 }
 
 #[test]
@@ -268,12 +279,13 @@ fn app_that_cannot_follow_its_load_is_well_and_needs_attention_since_its_first_p
         let circumstances = Circumstances {
             now: WallTime(at),
             lineage: &Lineage::default(),
-            source: Source::OwnHome,
+            origin: Origin::OwnHome,
+            is_draining: &|_| false,
             hearing: &|_| Hearing::Led,
             waited: Micros(0),
             before: None,
         };
-        let (state, _) = judge_app(&view, &[replica(P::Running)], &circumstances);
+        let (state, _) = assess_app(&view, &[replica(P::Running)], &circumstances);
         assert_eq!(state.health, AppHealth::Well);
         case.member.log.set_app(WallTime(at), &app_key("a", 0), Some(state), Voice::Told, None);
         case.member.summary_at(None).attention
@@ -282,6 +294,6 @@ fn app_that_cannot_follow_its_load_is_well_and_needs_attention_since_its_first_p
     enter(3, "False", "SignalPartial");
     let trouble = enter(4, "False", "SignalMissing").remove(0);
     assert_eq!((trouble.cause, trouble.since), (AttentionCause::ScalingImpaired, Some(WallTime(3))));
-    assert_eq!(trouble.message, "app a/app-0 cannot follow its load: SignalMissing: web in east: no series");
+    assert_eq!(trouble.message, "app a/app-0 cannot be autoscaled: web in east: no series");
     assert_eq!(enter(5, "True", "NoProblem"), []);
 }

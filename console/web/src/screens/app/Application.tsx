@@ -1,7 +1,6 @@
 import { api } from "../../api/client";
 import type { AppRow, AppView } from "../../api/schema";
 import { counted, whole, words } from "../../format";
-import { summary } from "../../live/fleet";
 import { ofApp, whileLive } from "../../live/moment";
 import { useResource } from "../../live/resource";
 import { appLink, appName, link, moment } from "../../router";
@@ -35,7 +34,7 @@ function AppEvents({ app: { namespace, name } }: { app: AppView }) {
 const TABS = [
   { title: "Overview", path: undefined, View: Overview },
   { title: "Logs", path: "logs", View: Logs },
-  { title: "Use and energy", path: "use", View: Use },
+  { title: "Usage and energy", path: "use", View: Use },
   { title: "Scaling", path: "scaling", View: Scaling },
   { title: "Runs", path: "runs", View: Runs },
   { title: "Revisions", path: "revisions", View: Revisions },
@@ -44,6 +43,8 @@ const TABS = [
 
 const hasJobs = (app: AppView | undefined) => app?.services?.some(({ job }) => job != null) ?? false;
 const isScaled = (app: AppView | undefined) => app?.services?.some((it) => it.autoscale != null) ?? false;
+
+const listsProblems = (row: AppRow) => moment.value === undefined && (row.problems?.length ?? 0) > 0;
 
 function State({ row }: { row: AppRow }) {
   const ready = `${whole(row.replicasReady)} of ${counted(row.replicasWanted, "replica")} ready`;
@@ -56,22 +57,32 @@ function State({ row }: { row: AppRow }) {
           since <Since at={row.since} />
         </>
       )}
-      {row.message && <Prose text={`: ${row.message}`} />}. Generation {row.generation}
+      {row.message && !listsProblems(row) && <Prose text={`: ${row.message}`} />}. Generation {row.generation}
       {row.replicasWanted > 0 && `, ${ready}`}.
     </>
   );
 }
 
-/** The advice of the first screen, if that names this application. */
-function NextStep({ namespace, app }: { namespace: string; app: string }) {
-  const entry = summary.value?.attention.find(({ subjects }) =>
-    subjects.some((subject) => subject.namespace === namespace && subject.app === app),
-  );
-  if (entry === undefined || moment.value !== undefined) return null;
+function Problems({ row }: { row: AppRow }) {
+  if (!listsProblems(row)) return null;
   return (
-    <Notice tone={entry.cause === "RolloutStopped" ? "failed" : "warning"}>
-      <strong>Next step:</strong> <Prose text={entry.next} />
-    </Notice>
+    <>
+      {row.problems?.map(({ reason, service, message, detail, next }, index) => (
+        <Notice
+          key={`${reason} ${service}`}
+          tone={index === 0 && row.health === "Failed" ? "failed" : "warning"}
+        >
+          <strong>{reason}:</strong>{" "}
+          <Prose text={detail == null ? `${message}.` : `${message}: ${detail}.`} />
+          {next != null && (
+            <>
+              {" "}
+              <strong>Next step:</strong> <Prose text={next} />
+            </>
+          )}
+        </Notice>
+      ))}
+    </>
   );
 }
 
@@ -126,7 +137,7 @@ export function Application({ namespace, app, tab }: { namespace: string; app: s
         {row && <State row={row} />}
         {at !== undefined && rows.data && !row && "It was not known at this time."}
       </Heading>
-      <NextStep namespace={namespace} app={app} />
+      {row && <Problems row={row} />}
       <Tabs label="Parts of the application" tabs={tabs} />
       {!isOverview && current.path !== "events" && (
         <PresentOnly what={`an application's ${current.title.toLowerCase()}`} />

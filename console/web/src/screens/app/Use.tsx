@@ -45,7 +45,7 @@ function Live({ copies, isPrivate }: { copies: ReplicaUsageView[]; isPrivate: bo
   };
   return (
     <Table
-      label="Use of replicas"
+      label="Usage of replicas"
       rows={copies}
       keyOf={(_, index) => index}
       empty={isPrivate ? "It runs in private clusters." : "No node reports a replica of it."}
@@ -54,7 +54,7 @@ function Live({ copies, isPrivate }: { copies: ReplicaUsageView[]; isPrivate: bo
         { title: "Node", cell: (copy) => <Place cluster={copy.cluster} node={copy.node} />, rank: "minor" },
         { title: "CPU", cell: against("cpu"), kind: "plot" },
         { title: "Memory", cell: against("memory"), kind: "plot" },
-        { title: "Promised", cell: promise, rank: "minor" },
+        { title: "Reserved", cell: promise, rank: "minor" },
         { title: "At a limit", cell: limits, rank: "minor" },
       ]}
     />
@@ -110,7 +110,10 @@ export function Use({ app }: { app: AppView }) {
   const isPrivate = (app.energy?.privateIn ?? []).length > 0;
   return (
     <>
-      <Panel title="Use now" note="The thin bar is what a replica uses, and the wide one what it requests.">
+      <Panel
+        title="Current usage"
+        note="The thin bar is what a replica uses, and the wide one what it requests."
+      >
         <Loaded resource={usage}>{({ items }) => <Live copies={items} isPrivate={isPrivate} />}</Loaded>
       </Panel>
       <Panel title="Energy">

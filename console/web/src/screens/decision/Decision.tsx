@@ -18,7 +18,7 @@ import { Scores } from "./Scores";
 const STEP_NAMES: Record<PlacementStep["name"], string> = {
   Bid: "Bids asked for",
   Offer: "Offered to the cluster",
-  Reserve: "Room reserved",
+  Reserve: "Capacity reserved",
   Commit: "Committed",
   Ready: "Ready",
 };
@@ -94,7 +94,7 @@ function Level({ title, decision, funnel, missing }: LevelProps) {
           <Scores candidates={decision.candidates ?? []} chosen={decision.chosen} />
           {sentences.length > 0 && (
             <details>
-              <summary>Intents and learned use, at that time</summary>
+              <summary>Intents and learned usage, at that time</summary>
               <ul>
                 {sentences.map((sentence) => (
                   <li key={sentence}>
@@ -129,7 +129,7 @@ function Reasons({ placement, replica }: { placement: PlacementView; replica: Re
           missing={
             hasCluster || placement.cluster == null
               ? "No member that answers has this decision."
-              : "No cluster has taken it, so no lead has chosen a node."
+              : "No cluster has taken it, so no leader has chosen a node."
           }
         />
       </div>

@@ -14,7 +14,7 @@ export const STANDINGS: Record<Standing, { tone: Tone; text: string }> = {
   Fits: { tone: "idle", text: "fits" },
   Refused: { tone: "warning", text: "refused" },
   NotAsked: { tone: "unknown", text: "not asked" },
-  Silent: { tone: "silent", text: "silent" },
+  Silent: { tone: "silent", text: "unreachable" },
 };
 
 export function placeOf({ cluster, node }: Refusal) {

@@ -12,10 +12,10 @@ import type { Tone } from "../../ui/tone";
 const CAUSES: Record<AttentionCause, { tone: Tone; list?: string; state?: string }> = {
   RolloutStopped: { tone: "failed", list: "apps", state: "failed" },
   RunFailed: { tone: "failed", list: "apps", state: "failed" },
-  AppsAwaitData: { tone: "warning", list: "apps", state: "short" },
+  AppsAwaitData: { tone: "warning", list: "apps", state: "degraded" },
   RolledBack: { tone: "warning" },
-  AppsShort: { tone: "warning", list: "apps", state: "short" },
-  AppsWaiting: { tone: "warning", list: "apps", state: "short" },
+  AppsShort: { tone: "warning", list: "apps", state: "degraded" },
+  AppsWaiting: { tone: "warning", list: "apps", state: "degraded" },
   ScalingImpaired: { tone: "warning" },
   ServicesUnreachable: { tone: "warning" },
   ChannelsForbidden: { tone: "failed" },
@@ -58,7 +58,7 @@ function Entry({ entry }: { entry: Attention }) {
     .map((subject) => ({ name: subjectName(subject), href: subjectLink(subject) }))
     .filter(({ href }) => href !== undefined);
   if (entry.count > entry.subjects.length && list !== undefined) {
-    names.push({ name: `all ${whole(entry.count)}`, href: link([list], { state }) });
+    names.push({ name: `all ${whole(entry.count)}`, href: link([list], { state: entry.reason ?? state }) });
   }
   const [headline = "", ...details] = entry.message.split(": ");
   const only = entry.count === 1 ? names[0]?.href : undefined;

@@ -102,7 +102,7 @@ function Trouble({ cell }: { cell: ClusterCell }) {
   if (cell.health === "Well" || cell.since == null) return null;
   return (
     <span>
-      {cell.health === "Silent" ? "last heard" : "since"} <Since at={cell.since} />
+      {cell.health === "Silent" ? "last seen" : "since"} <Since at={cell.since} />
     </span>
   );
 }

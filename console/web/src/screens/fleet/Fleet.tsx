@@ -26,7 +26,7 @@ interface TileProps {
   title: string;
   href: string;
   total: number;
-  /** The well ones first. */
+  /** The healthy ones first. */
   shares: [Share, ...Share[]];
 }
 
@@ -75,9 +75,9 @@ function Tiles({ counts }: { counts: FleetCounts }) {
         href={link(["clusters"])}
         total={counts.clusters}
         shares={[
-          share("clusters", counts.clustersWell, "well", "well"),
+          share("clusters", counts.clustersWell, "well", "healthy"),
           share("clusters", counts.clustersDegraded, "warning", "degraded"),
-          share("clusters", counts.clustersSilent, "silent", "silent"),
+          share("clusters", counts.clustersSilent, "silent", "unreachable"),
           share("clusters", counts.clustersUnknown, "unknown", "unknown"),
         ]}
       />
@@ -87,7 +87,7 @@ function Tiles({ counts }: { counts: FleetCounts }) {
         total={counts.nodes}
         shares={[
           share("nodes", counts.nodesReady, "well", "ready"),
-          share("nodes", counts.nodes - counts.nodesReady, "warning", "not ready or silent", "down"),
+          share("nodes", counts.nodes - counts.nodesReady, "warning", "not ready or unreachable", "down"),
         ]}
       />
       <Tile
@@ -95,9 +95,9 @@ function Tiles({ counts }: { counts: FleetCounts }) {
         href={link(["apps"])}
         total={counts.apps}
         shares={[
-          share("apps", counts.appsWell, "well", "well"),
-          share("apps", counts.appsChanging, "changing", "changing"),
-          share("apps", counts.appsShort, "warning", "short"),
+          share("apps", counts.appsWell, "well", "healthy"),
+          share("apps", counts.appsChanging, "changing", "progressing"),
+          share("apps", counts.appsShort, "warning", "degraded"),
           share("apps", counts.appsFailed, "failed", "failed"),
           share("apps", counts.appsUnknown, "unknown", "unknown"),
         ]}
@@ -124,9 +124,9 @@ function verdict({ counts, attention }: SummaryView): { title: string; tone: Ton
   if (counts.clustersUnknown + counts.appsUnknown > 0)
     return { title: `Part of the fleet ${is} unknown`, tone: "unknown" };
   if (counts.clustersWell < counts.clusters || counts.appsWell < counts.apps) {
-    return { title: `The fleet ${is} changing`, tone: "changing" };
+    return { title: `Changes ${isPast ? "were" : "are"} in progress`, tone: "changing" };
   }
-  return { title: `All ${is} well`, tone: "well" };
+  return { title: `The fleet ${is} healthy`, tone: "well" };
 }
 
 function FirstSteps({ counts }: { counts: FleetCounts }) {

@@ -20,7 +20,13 @@ import { ClusterState } from "./ClusterMap";
 const ROWS_OF_A_PAGE = 100;
 
 function Filters({ states }: { states: string[] }) {
-  const options = [{ value: "", title: "any" }, ...states.map((state) => ({ value: state, title: state }))];
+  // A link may filter by a reason, which is not among the states on offer.
+  const offered = new Set([...states, address.value.query.state || ""]);
+  offered.delete("");
+  const options = [
+    { value: "", title: "any" },
+    ...[...offered].map((state) => ({ value: state, title: state })),
+  ];
   return (
     <>
       <Choice label="State" parameter="state" options={options} />
@@ -68,7 +74,7 @@ export function Applications() {
       <Heading title="Applications" />
       <Panel
         title="By namespace and name"
-        tools={<Filters states={["well", "changing", "short", "failed", "unknown"]} />}
+        tools={<Filters states={["healthy", "progressing", "degraded", "failed", "unknown"]} />}
       >
         <Loaded resource={apps}>
           {(data) => (
@@ -136,7 +142,10 @@ function matchingClusters(cells: ClusterCell[]): ClusterCell[] {
   const { state } = address.value.query;
   const text = searchText()?.toLowerCase() ?? "";
   return cells
-    .filter(({ name, health }) => name.includes(text) && (!state || words(health) === state))
+    .filter(
+      ({ name, health }) =>
+        name.includes(text) && (!state || [words(health), health.toLowerCase()].includes(state)),
+    )
     .sort(
       (a, b) => Number(a.health === "Well") - Number(b.health === "Well") || compareNames(a.name, b.name),
     );
@@ -156,7 +165,10 @@ export function Clusters() {
   return (
     <>
       <PlaceTabs current="Clusters" />
-      <Panel title="The unwell first" tools={<Filters states={["well", "degraded", "silent", "unknown"]} />}>
+      <Panel
+        title="Unhealthy first"
+        tools={<Filters states={["healthy", "degraded", "unreachable", "unknown"]} />}
+      >
         <Loaded resource={fleet}>
           {({ clusters }) => (
             <Table
@@ -232,7 +244,7 @@ export function Nodes() {
                     cell: ({ status }) => <Status tone={NODE_TONE[status]}>{nodeState(status)}</Status>,
                   },
                   { title: "Since", cell: ({ since }) => <Since at={since} /> },
-                  { title: "Role", cell: ({ lead }) => (lead ? "lead" : "node"), rank: "minor" },
+                  { title: "Role", cell: ({ lead }) => (lead ? "leader" : "node"), rank: "minor" },
                 ]}
               />
               <Pages next={data.continue} />

@@ -47,7 +47,7 @@ function Voters({ cluster }: { cluster: ClusterView }) {
           <Status tone={answers ? "well" : "silent"}>
             {node}
             {witness && ", witness"}
-            {!answers && ", silent"}
+            {!answers && ", unreachable"}
           </Status>
         </a>
       ))}
@@ -63,7 +63,7 @@ function About({ cluster }: { cluster: ClusterView }) {
     <>
       <Conditions conditions={cluster.conditions} />
       <Facts>
-        <Fact name={hasLead ? "Lead" : "Last lead"}>
+        <Fact name={hasLead ? "Leader" : "Last leader"}>
           {lead == null ? <Absent /> : <a href={nodeLink(cluster.name, lead)}>{lead}</a>}
         </Fact>
         <Fact name="Voters">
@@ -151,7 +151,7 @@ function Past({ name, at }: { name: string; at: number }) {
                 cell: ({ status }) => <Status tone={NODE_TONE[status]}>{nodeState(status)}</Status>,
               },
               { title: "Since", cell: ({ since }) => <Since at={since} /> },
-              { title: "Role", cell: ({ lead }) => (lead ? "lead" : "node") },
+              { title: "Role", cell: ({ lead }) => (lead ? "leader" : "node") },
             ]}
           />
         )}

@@ -137,7 +137,7 @@ function Details({ node }: { node: NodeView }) {
       <Heading title={node.name} trail={trailTo(node.cluster)} tone={tone} actions={<Actions node={node} />}>
         <Status tone={tone}>{nodeState(node.status)}</Status> since <Since at={ready?.lastTransitionTime} />
         {node.status !== "Ready" && ready && <Prose text={`: ${ready.message}`} />}.{" "}
-        {node.lead && "It leads its cluster. "}
+        {node.lead && "It is its cluster's leader. "}
         {maintenanceOf(node) === "draining" && node.replicas === 0 && "The drain has emptied it."}
       </Heading>
       <Conditions conditions={node.conditions} />
@@ -182,7 +182,7 @@ function Past({ cluster, name, at }: NodeName & { at: number }) {
           ) : (
             <>
               <Status tone={NODE_TONE[node.status]}>{nodeState(node.status)}</Status> since{" "}
-              <Since at={node.since} />. {node.lead && "It led its cluster."}
+              <Since at={node.since} />. {node.lead && "It was its cluster's leader."}
             </>
           )}
         </Heading>

@@ -97,7 +97,7 @@ export function NodeBars({ cluster }: { cluster: string }) {
     <Room node={node} copies={byNode.get(node.name) ?? []} apps={apps} resource={resource} />
   );
   return (
-    <Panel title="Nodes" note="Each piece of a bar is the room that a replica has.">
+    <Panel title="Nodes" note="Each piece of a bar is one replica's reservation.">
       <Loaded resource={nodes}>
         {({ items }) => (
           <>
@@ -111,7 +111,7 @@ export function NodeBars({ cluster }: { cluster: string }) {
                   title: "Name",
                   cell: ({ name, lead }) => (
                     <>
-                      <a href={nodeLink(cluster, name)}>{name}</a> {lead && <span class="chip">lead</span>}
+                      <a href={nodeLink(cluster, name)}>{name}</a> {lead && <span class="chip">leader</span>}
                     </>
                   ),
                 },

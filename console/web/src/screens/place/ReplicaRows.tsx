@@ -8,9 +8,8 @@ import { Loaded } from "../../ui/Notice";
 import { Status } from "../../ui/Status";
 import { Table } from "../../ui/Table";
 import { Absent, Since } from "../../ui/Text";
-import { REPLICA_TONE } from "../../ui/tone";
 import { Pages } from "../fleet/Lists";
-import { replicaState } from "./replicaState";
+import { rowState } from "./replicaState";
 
 export function Place({ cluster, node }: { cluster?: string | null; node?: string | null }) {
   if (cluster == null) return <Absent meaning="nowhere" />;
@@ -55,7 +54,7 @@ export function ReplicaRows({ about, concerns }: ReplicaRowsProps) {
                 },
                 {
                   title: "State",
-                  cell: ({ phase }) => <Status tone={REPLICA_TONE[phase]}>{replicaState(phase)}</Status>,
+                  cell: (row) => <Status tone={rowState(row).tone}>{rowState(row).state}</Status>,
                 },
                 {
                   title: "Node",

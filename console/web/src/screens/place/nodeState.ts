@@ -1,9 +1,9 @@
 import type { Condition, NodeStatus, NodeView } from "../../api/schema";
 import { words } from "../../format";
 
-/** Returns a node's status in words. The API's `Unknown` means that the node is not heard. */
+/** Returns a node's status in words. The API's `Unknown` means that the node is unreachable. */
 export function nodeState(status: NodeStatus): string {
-  return status === "Unknown" ? "silent" : words(status);
+  return status === "Unknown" ? "unreachable" : words(status);
 }
 
 export function maintenanceOf(node: NodeView): "cordoned" | "draining" | undefined {

@@ -97,7 +97,7 @@ export function Sources() {
   return (
     <>
       <Heading title="Sources">
-        Work runs where its devices and streams are, and follows them when they move or fall silent.
+        Work runs where its devices and streams are, and follows them when they move or stop sending.
       </Heading>
       <PresentOnly what="sources" />
       <Panel

@@ -110,5 +110,5 @@ pub(super) fn place_where(fixture: &mut Fixture, spec: AppSpec, fits: impl Fn(Me
 /// Returns the reason why the first replica of the first application waits.
 pub(super) fn waiting_reason(fixture: &Fixture) -> &str {
     let (_, app) = fixture.home.apps().next().unwrap();
-    app.replicas.values().next().unwrap().waiting.as_deref().unwrap_or_default()
+    app.replicas.values().next().unwrap().waiting.as_ref().map_or("", |it| &it.message)
 }

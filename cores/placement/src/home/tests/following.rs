@@ -29,7 +29,7 @@ fn replica_without_a_source_asks_nobody_until_one_appears() {
     sites.run(50);
     assert_eq!(sites.bid_requests, 3, "one round has given it a reason");
     let entry = sites.app().replica(&replica(0).service, 0).unwrap();
-    assert!(entry.waits_for_a_source() && entry.waiting.as_ref().unwrap().contains("no source"));
+    assert!(entry.waits_for_a_source() && entry.waiting.as_ref().unwrap().message.contains("no source"));
     sites.set(NORTH, "n", Fresh);
     sites.run(1);
     assert_eq!(sites.places(), [(0, NORTH, "n")]);

@@ -333,7 +333,8 @@ fn pinned_fence_replica_waits_for_a_lost_copy_in_its_cluster() {
     fleet.feed(HomeInput::Clusters(fleet.clusters.clone()));
     fleet.apply(manifest(1, "each: cluster, partitionPolicy: fence"));
     fleet.run(2);
-    let waiting = fleet.app().replicas.values().filter_map(|entry| entry.waiting.as_deref());
+    let waiting =
+        fleet.app().replicas.values().filter_map(|entry| Some(entry.waiting.as_ref()?.message.as_str()));
     assert_eq!(Vec::from_iter(waiting), ["waits until s-0, an earlier replica in its place, has stopped"]);
 }
 

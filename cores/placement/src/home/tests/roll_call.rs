@@ -43,7 +43,7 @@ impl Fixture {
 
     /// Returns the reason why replica 0 is not placed.
     fn waiting(&self) -> String {
-        self.home.apps[&AppUid(1)].replica(&replica(0).service, 0).unwrap().waiting.clone().unwrap()
+        self.home.apps[&AppUid(1)].replica(&replica(0).service, 0).unwrap().waiting.clone().unwrap().message
     }
 
     /// Makes the west reachable and returns the next bid requests.

@@ -265,7 +265,17 @@ fn application_that_fits_one_cluster_in_a_thousand_is_placed_in_its_first_round(
     assert_eq!(fleet.cluster_of(1), Some("site-777"));
     let names: Vec<_> = fleet.decisions[0].ranking.candidates.iter().map(|c| c.name.as_str()).collect();
     assert_eq!(names, ["site-777", "999 other clusters"]);
-    let waiting = fleet.home.app(AppUid(2)).unwrap().replicas.values().next().unwrap().waiting.clone();
+    let waiting = fleet
+        .home
+        .app(AppUid(2))
+        .unwrap()
+        .replicas
+        .values()
+        .next()
+        .unwrap()
+        .waiting
+        .clone()
+        .map(|it| it.message);
     assert!(waiting.unwrap().contains("cluster label site=none is missing"));
     assert!(fleet.home.is_searching());
 }

@@ -48,7 +48,17 @@ fn asks_for_bids(sent: &[(MemberId, M)]) -> bool {
 fn job_waits_for_the_cleanest_hour_within_its_deadline_and_goes_there() {
     let mut fixture = with_intensities([&[400; 5], &[500, 500, 200, 200, 50]]);
     assert!(!asks_for_bids(&fixture.apply(green(within_three_hours()))));
-    let waiting = fixture.home.app(AppUid(1)).unwrap().replicas.values().next().unwrap().waiting.clone();
+    let waiting = fixture
+        .home
+        .app(AppUid(1))
+        .unwrap()
+        .replicas
+        .values()
+        .next()
+        .unwrap()
+        .waiting
+        .clone()
+        .map(|it| it.message);
     assert_eq!(
         waiting.unwrap(),
         "waits for cleaner electricity: 400 g/kWh now, 200 at 1970-01-01T02:00:00.000Z"

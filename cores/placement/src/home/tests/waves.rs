@@ -215,7 +215,7 @@ fn new_replicas_wait_for_their_wave_and_a_full_cluster_keeps_trying_after_its_de
     let mut fleet = Fleet::running(3, manifest(1, "replicas: 0"));
     fleet.full = vec![0];
     fleet.apply(staged(1, "waves: [2]"));
-    let reason = fleet.app().replica(&replica(2).service, 2).unwrap().waiting.clone();
+    let reason = fleet.app().replica(&replica(2).service, 2).unwrap().waiting.clone().map(|it| it.message);
     assert!(reason.unwrap().contains("wave"));
     fleet.run(42);
     assert_eq!((fleet.status(), fleet.versions()), ((Stopped, 1, vec![0]), vec![1]));

@@ -16,6 +16,7 @@ mod windows;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codeco_protocol::api::StatusReason;
 use codeco_protocol::api::{EventType, GROUP_LABEL, RolloutPhase, SiteState};
 use codeco_protocol::ids::{AppName, AppUid, ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::RunPhase;
@@ -417,10 +418,12 @@ impl App {
     /// Gives the replicas that wait for their wave a status message.
     fn explain_waiting_pins(&mut self) {
         let unexplained = self.replicas.iter().filter(|(key, entry)| {
-            entry.waiting.as_deref() != Some(AWAITS_WAVE) && self.awaits_wave(key, entry)
+            entry.waiting.as_ref().is_none_or(|it| it.reason != StatusReason::WaitingForWave)
+                && self.awaits_wave(key, entry)
         });
         for key in unexplained.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
-            self.replicas.get_or_default(key).waiting = Some(AWAITS_WAVE.to_owned());
+            self.replicas.get_or_default(key).waiting =
+                Some(super::Unplaced::new(StatusReason::WaitingForWave, AWAITS_WAVE));
         }
     }
 }

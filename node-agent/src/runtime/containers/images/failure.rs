@@ -159,7 +159,7 @@ mod tests {
         ] {
             let failure = failure("r/a:1", &cause);
             assert_eq!(failure.reason, expected, "{cause}");
-            assert_eq!(ImageFailure::named_in(&failure.clause("r/a:1")), Some(expected));
+            assert!(failure.clause("r/a:1").contains(&expected.to_string()));
         }
         assert_eq!(failure("r/a@sha256:00", "r/a@sha256:00: not found").reason, F::WrongDigest);
         assert_eq!(

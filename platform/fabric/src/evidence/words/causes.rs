@@ -27,21 +27,23 @@ const MOVES: [(&str, &str); 15] = [
     (cause_words::CLEANER_ELECTRICITY, "moved there for cleaner electricity"),
 ];
 
-fn cause(decision: &DecisionView) -> &str {
-    decision.reason.split_once(": ").map_or(&decision.reason, |(cause, _)| cause)
+/// Returns the cause with which the reason of a decision begins, if it has one.
+#[must_use]
+pub fn cause(decision: &DecisionView) -> Option<&str> {
+    Some(decision.reason.split_once(": ")?.0)
 }
 
 /// Returns `true` for a choice of node that follows from the offer to its cluster, and replaces no copy there.
 #[must_use]
 pub fn follows_offer(decision: &DecisionView) -> bool {
-    matches!(cause(decision), cause_words::NEW | cause_words::RESERVE_TIMED_OUT)
+    matches!(cause(decision).unwrap_or(&decision.reason), cause_words::NEW | cause_words::RESERVE_TIMED_OUT)
 }
 
 /// Returns why the replica has left its earlier place, or `None` if the decision is about no move.
 #[must_use]
 pub fn departure(decision: &DecisionView) -> Option<String> {
     decision.chosen.as_ref()?;
-    let cause = cause(decision);
+    let cause = cause(decision).unwrap_or(&decision.reason);
     if let Some((_, clause)) = MOVES.iter().find(|(known, _)| *known == cause) {
         return Some((*clause).to_owned());
     }

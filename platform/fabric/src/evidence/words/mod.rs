@@ -7,7 +7,7 @@ mod tests;
 
 use codeco_protocol::api::{Candidate, DecisionLevel, DecisionView, FilterCount, ScorePart};
 
-pub use causes::{departure, follows_offer};
+pub use causes::{cause, departure, follows_offer};
 use readings::{Reading, label, reading};
 
 /// Gives each part of the scores its `label` and `text`. Records leave them out, since they follow from the rest.

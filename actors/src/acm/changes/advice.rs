@@ -1,0 +1,158 @@
+//! The next step for each problem of an application.
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
+use codeco_protocol::api::{NAMESPACE_DEFAULT, ObjectView, Problem, StatusReason};
+
+use super::states::{AppKey, AppState};
+
+/// Returns the next step for the stopped rollout of an application that a Kubernetes object owns.
+pub(in crate::acm) fn revert_in_object(object: &ObjectView) -> String {
+    format!(
+        "find out why the new version fails; then fix or revert the change in the source of {object}, or with \
+         `kubectl -n {} edit codecoapp {}`",
+        object.namespace, object.name
+    )
+}
+
+/// Builds the commands for one application.
+struct Commands<'a>(&'a AppKey);
+
+impl Commands<'_> {
+    fn with_namespace(&self, command: &str) -> String {
+        match self.0.namespace.as_str() {
+            NAMESPACE_DEFAULT => format!("codeco {command}"),
+            namespace => format!("codeco {command} -n {namespace}"),
+        }
+    }
+
+    fn on_app(&self, verb: &str) -> String {
+        self.with_namespace(&format!("{verb} app/{}", self.0.name))
+    }
+
+    /// Returns the command that shows more about a problem.
+    fn first(&self, problem: &Problem) -> String {
+        use StatusReason as R;
+        if let Some((service, index)) = problem.replica_with_log() {
+            return self.with_namespace(&format!("logs replica/{}/{service}-{index}", self.0.name));
+        }
+        match (problem.reason, &problem.cluster, &problem.node) {
+            (R::NodeUnreachable | R::NotReported, Some(cluster), Some(node)) => {
+                format!("codeco describe node/{cluster}/{node}")
+            }
+            (R::ClusterUnreachable | R::NoLeader, Some(cluster), _) => {
+                format!("codeco describe cluster/{cluster}")
+            }
+            (R::SourceLost | R::SourceUnknown | R::SourceUnavailable, ..) => "codeco get sources".to_owned(),
+            (R::ServiceUnreachable, ..) => self.with_namespace("get channels -o wide"),
+            (R::ScalingImpaired, ..) => self.on_app("get scalers"),
+            (R::RolledBack, ..) => self.on_app("history"),
+            (
+                R::InsufficientCapacity
+                | R::LinkFull
+                | R::NodeCordoned
+                | R::NoMatchingNode
+                | R::Unschedulable
+                | R::DrainBlocked
+                | R::ReplacementBlocked,
+                ..,
+            ) => self.on_app("explain"),
+            _ => self.on_app("describe"),
+        }
+    }
+}
+
+fn step(reason: StatusReason) -> &'static str {
+    use StatusReason as R;
+    match reason {
+        R::RolloutStopped => {
+            "look at the app's events to see why the new version failed, and apply a fixed one"
+        }
+        R::JobFailed => "read the log to see why the run failed, and apply a fixed version",
+        R::CrashLoop | R::ReplicaFailed => "read the log to see why it exits, and apply a fixed version",
+        R::ImageUnavailable => {
+            "check the image's name and tag, the pull secret, and that the node can reach the registry"
+        }
+        R::CannotStart => {
+            "fix that cause in the manifest or in the cluster; the start is retried automatically"
+        }
+        R::NotReady => {
+            "read the log, check that the readiness probe tests the right port and path, and apply a fixed version"
+        }
+        R::NodeUnreachable => {
+            "check the node's power, network and agent. The replica moves automatically, unless its data or `each: node` \
+             ties it to the node; if the node is gone for good, remove it with `codeco node forget`"
+        }
+        R::NotReported => "check the node's agent with `codeco doctor`",
+        R::StillStopping => {
+            "check that the container exits on SIGTERM, and that its node and cluster are reachable"
+        }
+        R::WaitingForData => {
+            "bring that node back, run `codeco uncordon` for it, or free resources on it; if it is gone for good, \
+             `codeco node forget` lets the replica start elsewhere without its data"
+        }
+        R::ServiceNameTaken => "give this Service another name, or delete the app that has the name",
+        R::SourceUnavailable => "connect a matching device or stream, or free one that another replica holds",
+        R::InsufficientCapacity => "lower its requests, remove other work, or add a node",
+        R::LinkFull => "lower the channel's bandwidth, make it BESTEFFORT, or remove other ASSURED channels",
+        R::NodeCordoned => "run `codeco uncordon` for the node when its maintenance is over, or add a node",
+        R::NoMatchingNode => {
+            "correct the selectors or requirements in its manifest, or label a node to match them"
+        }
+        R::SourceLost | R::SourceUnknown => {
+            "check the device or stream; the replica recovers when its source is back"
+        }
+        R::ServiceUnreachable => "check that the Service has ready replicas and the right target port",
+        R::ClusterUnreachable => {
+            "check the site's power and network; a site that is only cut off keeps running"
+        }
+        R::NoLeader => {
+            "wait a few seconds for the election; if none succeeds, bring back a quorum of the voters"
+        }
+        R::HomeUnreachable => {
+            "start its home again or restore the network to it; its replicas keep running meanwhile"
+        }
+        R::DrainBlocked => {
+            "add or free a node that can run the replica, or scale its service to 0; `codeco uncordon` cancels the drain"
+        }
+        R::ReplacementBlocked => "add or free a node that can run the new copy, or undo the change",
+        R::RolledBack => {
+            "the previous version runs again; compare it with the failed one, and apply a fixed version"
+        }
+        R::ScalingImpaired => "fix the autoscaler's signal, or add capacity for its replicas",
+        R::Unschedulable
+        | R::Scheduling
+        | R::WaitingForWave
+        | R::Deferred
+        | R::ReportedByLeader
+        | R::Other => {
+            "see why each cluster and node is ruled out, and change the manifest or the nodes accordingly"
+        }
+    }
+}
+
+/// Returns a problem with its next step. `object` is the Kubernetes object that owns the application.
+pub(super) fn advise(
+    problem: &Problem,
+    key: &AppKey,
+    state: &AppState,
+    object: Option<&ObjectView>,
+) -> Problem {
+    let commands = Commands(key);
+    let step = step(problem.cause.unwrap_or(problem.reason));
+    let next = match (problem.reason, object) {
+        (StatusReason::RolloutStopped, Some(object)) => revert_in_object(object),
+        // After a rollback, the previous version is the one that has failed.
+        (StatusReason::RolloutStopped, None) if state.rollback.is_some() => {
+            format!(
+                "{step}; this was a rollback, so choose another version from `{}`",
+                commands.on_app("history")
+            )
+        }
+        (StatusReason::RolloutStopped, None) => {
+            format!("{step}; or roll back with `{}`", commands.on_app("rollback"))
+        }
+        (StatusReason::JobFailed, _) => format!("{step}; or try again with `{}`", commands.on_app("run")),
+        _ => step.to_owned(),
+    };
+    Problem { next: Some(next), command: Some(commands.first(problem)), ..problem.clone() }
+}

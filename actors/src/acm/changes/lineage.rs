@@ -1,0 +1,79 @@
+//! The facts about an application's versions and rollouts that its home has and its API view lacks.
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
+use std::collections::BTreeSet;
+
+use codeco_placement::home::{App, Progress, RolloutWait, ServiceSpec};
+use codeco_protocol::api::ReplicaView;
+use codeco_protocol::ids::ServiceName;
+
+/// Number of earlier generations among which the one that a rollback has restored is sought.
+const RESTORED_AMONG: u64 = 32;
+
+#[derive(Debug, Default)]
+pub(in crate::acm) struct Lineage {
+    /// True if the newest generation has changed no workload.
+    pub(super) keeps_workloads: bool,
+    /// The generation that a rollback has restored.
+    pub(super) restored: Option<u64>,
+    /// The services whose newest version has stalled or failed. Backups have this too.
+    pub(super) failed_versions: Vec<ServiceName>,
+    /// The services whose replicas may wait for cleaner electricity.
+    pub(super) may_wait: Vec<ServiceName>,
+    /// The jobs whose runs end with a failure.
+    pub(super) jobs: Vec<ServiceName>,
+    /// The services and generations of the copies that do not run the newest workload.
+    pub(super) outdated: BTreeSet<(ServiceName, u64)>,
+    /// The replicas for whose replacement the home finds no place, or none in which it becomes ready.
+    pub(super) blocked: BTreeSet<(ServiceName, u32)>,
+}
+
+impl Lineage {
+    /// `repeated` is the earlier generation with the same manifest. The application itself names a restored one only
+    /// if copies of that still ran.
+    pub(in crate::acm) fn of(
+        app: &App,
+        changes: &[(ServiceName, Progress)],
+        rows: &[ReplicaView],
+        repeated: Option<u64>,
+    ) -> Self {
+        let outdated = |row: &ReplicaView| {
+            let service = app.spec.services.iter().find(|service| service.name == row.service)?;
+            let generation = row.generation.filter(|generation| match &row.cluster {
+                Some(cluster) => !app.is_up_to_date_in(service, cluster, *generation),
+                None => !app.is_up_to_date(service, *generation),
+            })?;
+            Some((row.service.clone(), generation))
+        };
+        let services = || app.spec.services.iter();
+        let changed = || services().filter(|service| service.spec.generation == app.generation);
+        let is_restored = |earlier: &u64| changed().all(|service| app.is_up_to_date(service, *earlier));
+        let keeps_workloads = changed().next().is_none();
+        let mut earlier = (app.generation.saturating_sub(RESTORED_AMONG).max(1)..app.generation).rev();
+        let names = |is_wanted: &dyn Fn(&ServiceSpec) -> bool| {
+            services().filter(|service| is_wanted(service)).map(|service| service.name.clone()).collect()
+        };
+        let mut blocked = BTreeSet::new();
+        for (service, progress) in changes {
+            let unplaceable = progress
+                .waits
+                .iter()
+                .filter(|(_, wait)| matches!(wait, RolloutWait::Room | RolloutWait::Data));
+            let indices = unplaceable.map(|(index, _)| *index).chain(app.stalled(service));
+            blocked.extend(indices.map(|index| (service.clone(), index)));
+        }
+        Self {
+            keeps_workloads,
+            restored: if keeps_workloads { None } else { repeated.or_else(|| earlier.find(is_restored)) },
+            failed_versions: names(&|service| app.has_failed_version(service)),
+            may_wait: names(&|service| service.spec.start_within().is_some()),
+            jobs: names(&|service| service.spec.is_job() && service.spec.ends_run_on_failure()),
+            outdated: rows.iter().filter_map(outdated).collect(),
+            blocked,
+        }
+    }
+
+    pub(in crate::acm) fn is_outdated(&self, row: &ReplicaView) -> bool {
+        row.generation.is_some_and(|generation| self.outdated.contains(&(row.service.clone(), generation)))
+    }
+}

@@ -1,0 +1,55 @@
+//! The reason why a replica has no cluster.
+
+use codeco_protocol::api::StatusReason;
+use codeco_protocol::messages::{FilterReason, Refusal};
+
+use super::HomeReplica;
+use crate::ranking::feasibility::main_obstacle;
+
+/// The reason why a replica is not placed.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Unplaced {
+    /// The kind of obstacle, by which views assess the replica and choose their advice.
+    pub reason: StatusReason,
+    /// The evidence, which is only shown to users.
+    pub message: String,
+}
+
+impl Unplaced {
+    /// Returns a reason with its evidence.
+    #[must_use]
+    pub fn new(reason: StatusReason, message: impl Into<String>) -> Self {
+        Self { reason, message: message.into() }
+    }
+
+    /// Returns a reason that has no kind of its own.
+    pub(super) fn other(message: impl Into<String>) -> Self {
+        Self::new(StatusReason::Unschedulable, message)
+    }
+
+    /// Returns the reason of a replica that a cluster has just declined.
+    pub(super) fn declined(refusal: &Refusal, message: String) -> Self {
+        match refusal {
+            Refusal::ServiceNameTaken(_) => Self::new(StatusReason::ServiceNameTaken, message),
+            Refusal::NameTaken(_) | Refusal::HeldHere | Refusal::Other(_) => Self::other(message),
+        }
+    }
+}
+
+/// Returns the kind of obstacle after a round of bids in which every candidate was ruled out for `reasons`.
+pub(super) fn obstacle_of(
+    replica: &HomeReplica,
+    reasons: &[(String, FilterReason)],
+    was_refused_with_needs: bool,
+) -> StatusReason {
+    if replica.is_sourceless {
+        StatusReason::SourceUnavailable
+    } else if replica.declined.values().any(|decline| matches!(decline.reason, Refusal::ServiceNameTaken(_)))
+    {
+        main_obstacle(reasons, Some(StatusReason::ServiceNameTaken))
+    } else if was_refused_with_needs {
+        main_obstacle(reasons, Some(StatusReason::SourceUnavailable))
+    } else {
+        main_obstacle(reasons, None)
+    }
+}

@@ -1,0 +1,273 @@
+//! Every view shows the same health and the same problems, in each state, with the hub and without it.
+
+use std::collections::BTreeSet;
+
+use codeco_console::local::{self, Api, RuntimeKind};
+use codeco_protocol::demands::CLUSTER_LABEL;
+use codeco_tests::{Story, story};
+use serde_json::{Value, json};
+
+use crate::stage::{CommandOutput, Stage, scripts, until};
+
+pub(crate) const STORIES: &[Story] =
+    &[story!(all_views_agree_on_every_state_with_and_without_the_hub, members: 7).on_every_change()];
+
+const SERVES: &str = "exec sleep 999";
+const CRASHES: &str = "echo cannot open the database; exit 1";
+
+/// The word in `get apps`, the health, and the reasons of all problems.
+type State = (&'static str, &'static str, &'static [&'static str]);
+
+const HEALTHY: State = ("Running", "Healthy", &[]);
+const HOME_UNREACHABLE: State = ("Unknown", "Unknown", &["HomeUnreachable"]);
+
+/// Each application with its state, and with the state that it has instead while only its backup can be read.
+const STATES: [(&str, State, Option<State>); 14] = [
+    ("blocked-drain", ("Progressing", "Progressing", &["DrainBlocked"]), None),
+    ("crash-loop", ("Degraded", "Degraded", &["CrashLoop"]), None),
+    ("finished", ("Finished", "Healthy", &[]), None),
+    ("healthy", HEALTHY, None),
+    ("lost-camera", ("Degraded", "Degraded", &["SourceLost"]), None),
+    ("lost-node", ("Degraded", "Degraded", &["NodeUnreachable"]), None),
+    ("lost-site", ("Unknown", "Unknown", &["ClusterUnreachable"]), None),
+    ("no-label", ("Degraded", "Degraded", &["NoMatchingNode"]), Some(HOME_UNREACHABLE)),
+    ("rolled-back", ("Running", "Healthy", &["RolledBack"]), None),
+    ("scheduled", ("Scheduled", "Healthy", &[]), None),
+    ("soaking", ("Progressing", "Progressing", &[]), Some(HEALTHY)),
+    ("stopped-rollout", ("Failed", "Failed", &["RolloutStopped"]), None),
+    ("too-big", ("Degraded", "Degraded", &["InsufficientCapacity"]), Some(HOME_UNREACHABLE)),
+    ("two-problems", ("Failed", "Failed", &["JobFailed", "CrashLoop"]), None),
+];
+
+/// Returns an application with one replica on `node`, as `CLUSTER/NODE`, and further placement rules.
+fn app(name: &str, script: &str, node: &str, rules: &Value) -> Value {
+    let (cluster, node) = node.split_once('/').unwrap();
+    let mut placement = json!({"clusterSelector": {CLUSTER_LABEL: cluster}, "nodeSelector": {"kubernetes.io/hostname": node}});
+    placement.as_object_mut().unwrap().extend(rules.as_object().unwrap().clone());
+    scripts(name, &[("web", script, json!({}))], &placement)
+}
+
+fn set_up(stage: &mut Stage) {
+    let none = json!({});
+    let first = |name, script, rules: &Value| app(name, script, "edge-1/node-1", rules);
+    let apply =
+        |stage: &Stage, manifest: &Value| stage.run_with(&["apply", "-f", "-"], &manifest.to_string()).ok();
+    let class = json!({
+        "apiVersion": "codeco.he-codeco.eu/v1alpha1", "kind": "SourceClass", "metadata": {"name": "camera"},
+        "spec": {"usb": {"vendor": "046d", "product": "0825"}, "settle": "1s"},
+    });
+    apply(stage, &class);
+    let state = stage.folder().join("fleet");
+    let state = state.to_str().unwrap();
+    stage.run(&["dev", "plug", "camera/front", "--node", "edge-1/node-1", "--state", state]).ok();
+
+    let mut finished = first("finished", "true", &none);
+    finished["spec"]["codecoapp-msspec"][0]["podspec"]["restartPolicy"] = "Never".into();
+    let mut scheduled = first("scheduled", "true", &json!({"schedule": "0 0 29 2 *"}));
+    scheduled["spec"]["codecoapp-msspec"][0]["podspec"]["restartPolicy"] = "Never".into();
+    let healthy_at_first = [
+        finished,
+        scheduled,
+        first("healthy", SERVES, &none),
+        first("lost-camera", SERVES, &json!({"needs": [{"source": "camera"}]})),
+        first("rolled-back", SERVES, &none),
+        first("soaking", SERVES, &none),
+        first("stopped-rollout", SERVES, &none),
+        app("blocked-drain", SERVES, "edge-1/node-2", &none),
+        app("lost-node", SERVES, "edge-2/node-2", &json!({"each": "node"})),
+        app("lost-site", SERVES, "edge-3/node-1", &none),
+    ];
+    stage.apply_and_wait(&json!({"apiVersion": "v1", "kind": "List", "items": healthy_at_first}));
+
+    let mut too_big = first("too-big", SERVES, &none);
+    too_big["spec"]["codecoapp-msspec"][0]["podspec"]["containers"][0]["resources"] =
+        json!({"requests": {"cpu": "900"}});
+    let mut two_problems = first("two-problems", CRASHES, &none);
+    let job = scripts("", &[("backup", "exit 3", json!({"podspec": {"restartPolicy": "Never"}}))], &none);
+    two_problems["spec"]["codecoapp-msspec"]
+        .as_array_mut()
+        .unwrap()
+        .push(job["spec"]["codecoapp-msspec"][0].clone());
+    let rollback =
+        json!({"rollout": {"waves": [1], "soak": "1s", "progressDeadline": "3s", "autoRollback": true}});
+    for manifest in [
+        too_big,
+        two_problems,
+        first("crash-loop", CRASHES, &none),
+        first("stopped-rollout", CRASHES, &none),
+        first("rolled-back", CRASHES, &rollback),
+        first("soaking", "exec sleep 998", &json!({"rollout": {"waves": [1], "soak": "1h"}})),
+        app("no-label", SERVES, "edge-1/node-9", &none),
+    ] {
+        apply(stage, &manifest);
+    }
+    stage.run(&["dev", "unplug", "camera/front", "--state", state]).ok();
+    let drain = stage.run(&["drain", "edge-1/node-2", "--no-wait"]);
+    assert!(drain.stdout.contains("0 replicas to move, 1 with no other place"), "{drain:?}");
+    assert!(drain.stderr.contains("blocked-drain/web-0 will block the drain"), "{drain:?}");
+    for agent in [3, 4, 5] {
+        stage.fleet.kill_agent(agent);
+    }
+}
+
+/// All views of one member at about the same time.
+struct Views<'a> {
+    run: &'a dyn Fn(&[&str]) -> CommandOutput,
+    apps: Value,
+    table: String,
+    status: Value,
+    doctor: Value,
+    /// The rows that the web console shows.
+    console: Value,
+    /// Only a home has metrics of an application.
+    metrics: Option<String>,
+}
+
+fn label(health: &Value) -> &'static str {
+    serde_json::from_value::<codeco_protocol::api::AppHealth>(health.clone()).map_or("none", |it| it.label())
+}
+
+fn items<'a>(list: &'a Value, field: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+    list[field].as_array().into_iter().flatten()
+}
+
+fn reasons<'a>(problems: impl Iterator<Item = &'a Value>) -> Vec<&'a str> {
+    problems.filter_map(|problem| problem["reason"].as_str()).collect()
+}
+
+fn expect<T: PartialEq + std::fmt::Debug>(view: &str, found: &T, expected: &T) -> Result<(), String> {
+    if found == expected { Ok(()) } else { Err(format!("{view} shows {found:?} instead of {expected:?}")) }
+}
+
+impl Views<'_> {
+    fn check_lists(&self, name: &str, (word, health, expected): State) -> Result<(), String> {
+        let expected = expected.to_vec();
+        let named = |list| items(list, "items").find(|it| it["name"] == name).unwrap_or(&Value::Null);
+        for (view, app) in [("get -o json", named(&self.apps)), ("the console", named(&self.console))] {
+            expect(
+                view,
+                &(label(&app["health"]), reasons(items(app, "problems"))),
+                &(health, expected.clone()),
+            )
+            .map_err(|error| format!("{error}: {app}"))?;
+        }
+        let row: Vec<_> =
+            self.table.lines().find(|line| line.starts_with(name)).unwrap_or("").split_whitespace().collect();
+        expect("get", &(row.get(1), row.last()), &(Some(&word), Some(expected.first().unwrap_or(&"-"))))?;
+
+        let is_about = |entry: &&Value| items(entry, "subjects").any(|subject| subject["app"] == name);
+        // The entry of the cluster or the hub stands for an application whose state is not known.
+        let needs_attention = if health == "Unknown" { Vec::new() } else { expected.clone() };
+        expect("status", &reasons(items(&self.status, "attention").filter(is_about)), &needs_attention)?;
+
+        let findings = items(&self.doctor, "checks").filter(|check| check["member"] == format!("app/{name}"));
+        expect("doctor", &findings.count(), &expected.len())?;
+
+        if let Some(metrics) = &self.metrics {
+            let values = |metric: &str, key: &str| -> BTreeSet<&str> {
+                let own = metrics
+                    .lines()
+                    .filter(|line| line.starts_with(metric) && line.contains(&format!("app=\"{name}\"")));
+                own.filter_map(|line| line.split(&format!("{key}=\"")).nth(1)?.split('"').next()).collect()
+            };
+            expect("app_health", &values("codeco_app_health{", "health"), &[health].into())?;
+            expect("app_problem", &values("codeco_app_problem{", "reason"), &expected.into_iter().collect())?;
+        }
+        Ok(())
+    }
+
+    fn check_commands(&self, name: &str, (word, health, expected): State) -> Result<(), String> {
+        let described = (self.run)(&["describe", &format!("app/{name}")]).stdout;
+        let field = |title: &str| described.lines().find_map(|line| Some(line.strip_prefix(title)?.trim()));
+        expect("describe", &(field("Status:"), field("Health:")), &(Some(word), Some(health)))?;
+        for reason in expected {
+            expect("describe", &described.contains(&format!("\n  {reason}: ")), &true)?;
+        }
+        for state in BTreeSet::from_iter([word, health].iter().chain(expected)) {
+            let listed = (self.run)(&["get", "apps", name, "--state", state, "-o", "name"]).stdout;
+            expect(&format!("--state {state}"), &listed, &format!("app/{name}\n"))?;
+        }
+        Ok(())
+    }
+}
+
+/// Waits until all views of the hub, or else of the first agent, show the expected states.
+fn await_agreement(stage: &Stage, has_hub: bool) {
+    let run = |arguments: &[&str]| if has_hub { stage.run(arguments) } else { stage.run_at(0, arguments) };
+    let json = |arguments: &[&str]| {
+        serde_json::from_str(&run(&[arguments, &["-o", "json"]].concat()).stdout).unwrap_or(Value::Null)
+    };
+    let api = Api::new(&stage.fleet.access().unwrap(), stage.fleet.apis()[..1].to_vec()).unwrap();
+    let states =
+        STATES.map(|(name, state, without_hub)| (name, without_hub.filter(|_| !has_hub).unwrap_or(state)));
+    let views = until("all lists to agree", || {
+        let views = Views {
+            run: &run,
+            status: json(&["status"]),
+            apps: json(&["get", "apps"]),
+            table: run(&["get", "apps"]).stdout,
+            doctor: json(&["doctor"]),
+            console: api.request("summary/apps", None)?,
+            metrics: has_hub.then(|| local::get(stage.http("hub"), "/metrics").unwrap().1),
+        };
+        let errors = states
+            .iter()
+            .filter_map(|(name, state)| Some(format!("{name}: {}", views.check_lists(name, *state).err()?)));
+        let errors: Vec<String> = errors.collect();
+        if errors.is_empty() { Ok(views) } else { Err(errors.join("\n")) }
+    });
+    let listed: Vec<_> = views.table.lines().skip(1).filter_map(|line| line.split(' ').next()).collect();
+    assert_eq!(listed, states.map(|(name, _)| name), "the rows are sorted by name");
+    for (count, health) in [
+        ("appsWell", "Healthy"),
+        ("appsChanging", "Progressing"),
+        ("appsShort", "Degraded"),
+        ("appsFailed", "Failed"),
+        ("appsUnknown", "Unknown"),
+    ] {
+        assert_eq!(
+            views.status["counts"][count],
+            states.iter().filter(|(_, state)| state.1 == health).count(),
+            "{count}"
+        );
+    }
+    for (name, state) in states {
+        until(name, || views.check_commands(name, state));
+    }
+}
+
+fn all_views_agree_on_every_state_with_and_without_the_hub() {
+    let mut stage =
+        Stage::with(3, 2, RuntimeKind::Process, Vec::new(), |fleet| fleet.play_sources().unwrap());
+    stage.clusters_ready();
+    set_up(&mut stage);
+    await_agreement(&stage, true);
+
+    let last_line = "cannot open the database";
+    stage.await_output(&["status"], last_line);
+    stage.await_output(&["describe", "app/crash-loop"], last_line);
+    for name in ["app/stopped-rollout", "app/rolled-back"] {
+        for options in [&[][..], &["--wait"], &["-o", "json"]] {
+            stage.run(&[&["rollout", "status", name], options].concat()).failed_with_exit_code(1);
+        }
+    }
+    stage.run(&["rollout", "status", "app/healthy", "--wait"]).ok();
+    stage.run(&["rollout", "status", "app/soaking", "--timeout", "1s"]).failed_with_exit_code(7);
+
+    stage.fleet.kill_hub();
+    await_agreement(&stage, false);
+
+    stage.fleet.start_hub().unwrap();
+    stage.fleet.wait_hub().unwrap();
+    until("the restarted hub to count the stopped rollout", || {
+        let status: Value = serde_json::from_str(&stage.run(&["status", "-o", "json"]).ok()).unwrap();
+        assert_eq!(status["counts"]["apps"], STATES.len(), "no application drops out of the counts");
+        let stopped = stage.run(&["get", "app/stopped-rollout"]).ok();
+        assert!(stopped.contains("RolloutStopped"), "{stopped}");
+        expect(
+            "status",
+            &(&status["isHub"], status["warnings"].as_array().map(Vec::len)),
+            &(&json!(true), Some(0)),
+        )
+    });
+}
