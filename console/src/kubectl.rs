@@ -19,6 +19,8 @@ const REWRITES: &[(&[&str], &[&str])] = &[
 
 const EDIT: &str =
     "change the manifest with `codeco edit app/NAME`, or in its file and run `codeco apply -f FILE`";
+const WAIT_FOR_APP: &str =
+    "wait for all replicas of an application: `codeco wait app/NAME --for=condition=Ready`";
 const APPLY: &str = "write a manifest, and run `codeco apply -f FILE`";
 
 /// A command, and the command that does its work here.
@@ -53,6 +55,9 @@ const OPTIONS: &[(&str, &str, &str)] = &[
     ("logs", "-l", "use `codeco logs app/NAME --all` for every replica of an application"),
     ("logs", "--selector", "use `codeco logs app/NAME --all` for every replica of an application"),
     ("logs", "--all-containers", "name each container with `codeco logs REPLICA -c NAME`"),
+    ("wait", "-l", WAIT_FOR_APP),
+    ("wait", "--selector", WAIT_FOR_APP),
+    ("wait", "--all", WAIT_FOR_APP),
     ("run", "--image", APPLY),
     ("scale", "-f", "name the application: `codeco scale app/NAME --replicas N`"),
     ("delete", "-l", "pass the names: `codeco delete $(codeco get apps -l SELECTOR -o name)`"),

@@ -49,11 +49,14 @@ const WORDS: &[(Kind, &[&str])] = &[
     (Kind::Usage, &["usage", "usage", "use"]),
 ];
 
+const JOB_WORDS: &[&str] = &["job", "jobs", "cronjob", "cronjobs"];
+
 /// The kinds of Kubernetes that stand for one of ours.
 const KUBERNETES_WORDS: &[(Kind, &[&str])] = &[
     (Kind::Replica, &["pod", "pods", "po"]),
     (Kind::App, &["deployment", "deployments", "deploy", "statefulset", "statefulsets", "sts"]),
-    (Kind::App, &["daemonset", "daemonsets", "ds", "job", "jobs", "cronjob", "cronjobs"]),
+    (Kind::App, &["daemonset", "daemonsets", "ds"]),
+    (Kind::App, JOB_WORDS),
     (Kind::Endpoint, &["service", "services", "svc"]),
     (Kind::Scaler, &["horizontalpodautoscaler", "horizontalpodautoscalers", "hpa"]),
 ];
@@ -71,6 +74,11 @@ impl Kind {
     /// Returns `true` for a kind of Kubernetes, such as `pod`. An application may have such a name.
     pub(crate) fn is_of_kubernetes(word: &str) -> bool {
         find_in(KUBERNETES_WORDS, word).is_some()
+    }
+
+    /// Returns `true` for a kind of Kubernetes that stands only for the applications with jobs.
+    pub(crate) fn is_of_jobs(word: &str) -> bool {
+        find_in(&[(Self::App, JOB_WORDS)], word).is_some()
     }
 
     pub(crate) fn parse(word: &str) -> Result<Self, Failure> {
@@ -136,7 +144,7 @@ pub(crate) fn parse_several(words: &[String]) -> Result<Vec<(Kind, String)>, Fai
     let mut objects = Vec::new();
     for word in names {
         let object = match (common_kind, word.split_once('/')) {
-            (Some(kind), None) => (kind, word.clone()),
+            (Some(kind), None) | (Some(kind @ Kind::Replica), Some(_)) => (kind, word.clone()),
             (None, Some((kind, name))) if !name.is_empty() => (Kind::parse(kind)?, name.to_owned()),
             _ => {
                 return Err(Failure::usage(format!("{word:?} is not an object name"))

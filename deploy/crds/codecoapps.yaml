@@ -318,7 +318,7 @@ spec:
               contents:
                 description: Digests of the propagated objects, written by the home. If this is omitted, an object that is no longer supplied keeps its content. With an empty list, only the supplied objects are propagated. A digest is valid only for this application in this fleet, while its revision is in the history.
                 items:
-                  description: The content with which an object travels.
+                  description: The content with which an object is propagated.
                   properties:
                     apiVersion:
                       description: Group and version of the object.

@@ -61,7 +61,7 @@ spec:
         severity: warning
       annotations:
         runbook: docs/operations/runbooks.md#codecoclustersilent
-        summary: No hub has heard the lead of cluster {{ $labels.cluster }} for more than a minute.
+        summary: No hub has reached the leader of cluster {{ $labels.cluster }} for more than a minute.
         description: >-
           The cluster goes on by itself. Look at its uplink, and at the power of its site.
     - alert: CodecoRunsTwice

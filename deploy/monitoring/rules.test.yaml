@@ -55,7 +55,7 @@ tests:
     - exp_labels: {severity: warning, cluster: edge-2}
       exp_annotations:
         runbook: docs/operations/runbooks.md#codecoclustersilent
-        summary: No hub has heard the lead of cluster edge-2 for more than a minute.
+        summary: No hub has reached the leader of cluster edge-2 for more than a minute.
         description: The cluster goes on by itself. Look at its uplink, and at the power of its site.
   - eval_time: 5m
     alertname: CodecoBrakeEngaged
@@ -228,7 +228,7 @@ tests:
         runbook: docs/operations/runbooks.md#codecosamplesunsent
         summary: Remote write of refused fails.
         description: codeco doctor says why. Samples that wait are dropped after seven days.
-# The query of docs/operations/monitoring.md leaves out a lead that has died without ending its series.
+# The query of docs/operations/monitoring.md leaves out a leader that has died without ending its series.
 - interval: 1m
   input_series:
   - series: codeco_cluster_nodes{cluster="edge-1", member="dead"}
@@ -245,7 +245,7 @@ tests:
     exp_samples:
     - labels: codeco_cluster_nodes_ready{cluster="edge-1", member="next"}
       value: 2
-# A scaler's problem is one alert, also when its reason and its lead change.
+# A scaler's problem is one alert, also when its reason and its leader change.
 - interval: 1m
   input_series:
   - series: codeco_scaler_problem{app_namespace="shop", app="a", app_service="web", reason="SignalPartial", instance="one"}

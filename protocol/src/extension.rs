@@ -197,6 +197,8 @@ pub mod numbers {
         FAILED_ROLLOUT = 1303;
         /// Kind of record of an application at its home: [`crate::workload::FallbackManifest`].
         FALLBACK_MANIFEST = 1304;
+        /// Field of a copy's fact: [`crate::workload::NextCopy`].
+        NEXT_COPY = 1305;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

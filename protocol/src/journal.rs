@@ -30,8 +30,8 @@ const HEAD_LEN: usize = 8;
 
 /// An operator's next steps after a journal was refused.
 const WAY_ON: &str = "On a hub, restore the state folder from a backup, or move the journal away and let the \
-    keepers return the applications. On an agent, move the journal away and start again; never put an older copy \
-    in its place. See docs/operations/restore.md#a-damaged-journal";
+    standbys return the applications. On an agent, move the journal away and start again; never put an older \
+    copy in its place. See docs/operations/restore.md#a-damaged-journal";
 
 /// A fault in a journal that no crash can cause.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

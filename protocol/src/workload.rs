@@ -245,6 +245,19 @@ impl crate::extension::Content for FallbackManifest {
     const NUMBER: u16 = crate::extension::numbers::FALLBACK_MANIFEST;
 }
 
+/// A new copy that starts beside the old one on its node. A node publishes one fact for each replica, so this is a
+/// field of the old copy's fact.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message, serde::Serialize, serde::Deserialize)]
+pub struct NextCopy {
+    /// The number of its container restarts.
+    #[prost(uint32, tag = "1")]
+    pub restarts: u32,
+}
+
+impl crate::extension::Content for NextCopy {
+    const NUMBER: u16 = crate::extension::numbers::NEXT_COPY;
+}
+
 /// A rollout that has stalled or failed. Its key in the journal is the service's name.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct FailedRollout {

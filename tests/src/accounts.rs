@@ -149,7 +149,7 @@ pub fn resurrected(earlier: &FleetJournals, now: &FleetJournals, app_uid: &str) 
     for (cluster, mandates) in &now.leads {
         let leftovers = mandates.keys().filter(|replica| is_of_app(replica));
         violations
-            .extend(leftovers.map(|r| format!("the lead of {cluster} keeps {r} of a deleted application")));
+            .extend(leftovers.map(|r| format!("the leader of {cluster} keeps {r} of a deleted application")));
     }
     let wanted = now.home.replicas.keys().filter(|replica| is_of_app(replica));
     violations.extend(wanted.map(|replica| format!("the home wants {replica} of a deleted application")));
@@ -189,13 +189,13 @@ pub fn mismatches(journals: &FleetJournals, processes: &[WorkloadProcess]) -> Ve
     // mandate.
     for (replica, (epoch, mandate)) in &journals.home.replicas {
         let Some((mandate, cluster)) = mandate else {
-            violations.push(format!("no cluster has a mandate for {replica}"));
+            violations.push(format!("no cluster has an assignment for {replica}"));
             continue;
         };
         // The lead's record must have the same epoch and mandate as the home's.
         if journals.leads.get(cluster).and_then(|lead| lead.get(replica)) != Some(&(*epoch, *mandate)) {
             violations
-                .push(format!("the lead of {cluster} does not know mandate {} of {replica}", mandate.0));
+                .push(format!("the leader of {cluster} does not know mandate {} of {replica}", mandate.0));
         }
         let holding_nodes = holders.remove(replica.as_str()).unwrap_or_default();
         let &[holder] = holding_nodes.as_slice() else {
@@ -226,7 +226,7 @@ pub fn mismatches(journals: &FleetJournals, processes: &[WorkloadProcess]) -> Ve
             let wanted = journals.home.replicas.get(replica).and_then(|(_, mandate)| mandate.as_ref());
             if wanted.is_none_or(|(_, mandated_cluster)| mandated_cluster != cluster) {
                 violations.push(format!(
-                    "the lead of {cluster} keeps a mandate for {replica} that the home did not give"
+                    "the leader of {cluster} keeps a mandate for {replica} that the home did not give"
                 ));
             }
         }

@@ -34,7 +34,7 @@ fn journals_of_release_9b392f5_recover_all_replicas() {
     for (node, ledger) in &journals.ledgers {
         for (replica, (token, _)) in &ledger.held {
             let (epoch, mandate) = journals.leads[&ledger.cluster][replica];
-            assert_eq!((epoch, mandate), (token.epoch, token.mandate), "{replica} at its lead");
+            assert_eq!((epoch, mandate), (token.epoch, token.mandate), "{replica} at its leader");
             let wanted = (epoch, Some((mandate, ledger.cluster.clone())));
             assert_eq!(journals.home.replicas[replica], wanted, "{replica} at its home");
             assert_eq!(journals.home.backups[replica], 2, "keepers of {replica}");
@@ -72,7 +72,7 @@ fn assert_journals_recover_all_replicas(release: &str, parked: usize) {
         let name = format!("{}/{}-{}", app.uid, replica.service, replica.index);
         let cluster = replica.cluster.unwrap().to_string();
         let (epoch, mandate) = journals.leads[&cluster][&name];
-        assert_eq!(Some(mandate.0), replica.mandate, "{name} at its lead");
+        assert_eq!(Some(mandate.0), replica.mandate, "{name} at its leader");
         assert_eq!(
             journals.home.replicas[&name],
             (epoch, Some((mandate, cluster.clone()))),

@@ -88,7 +88,11 @@ fn brake_holds_until_the_nodes_return_or_an_operator_releases_it() {
     let brake_explanation = fleet
         .until("`explain` mentions the brake", |fleet| {
             let explanation = fleet.codeco(&["explain", "app/alpha"]).map_err(|e| e.to_string())?;
-            if explanation.contains("the brake is engaged") { Ok(explanation) } else { Err(explanation) }
+            if explanation.contains("the circuit breaker is open") {
+                Ok(explanation)
+            } else {
+                Err(explanation)
+            }
         })
         .unwrap();
     assert!(brake_explanation.contains(&format!("codeco brake release {name}")), "{brake_explanation}");
@@ -118,7 +122,7 @@ fn brake_holds_until_the_nodes_return_or_an_operator_releases_it() {
         .iter()
         .position(|agent| agent.name != lead && victims.iter().all(|(_, name)| *name != agent.name));
     let printed = fleet.codeco_at(other.unwrap(), &["brake", "release", &name]).unwrap();
-    assert!(printed.contains("brake released"), "{printed}");
+    assert!(printed.contains("circuit breaker closed"), "{printed}");
     wait_for_brake(&fleet, false);
     fleet
         .until("all replicas are ready on the nodes that are left", |fleet| {

@@ -342,7 +342,7 @@ fn audit_detects_stray_processes_and_forged_journals() {
     let empty = FleetJournals { ledgers: BTreeMap::new(), leads: BTreeMap::new(), home: Default::default() };
     assert_eq!(resurrected(&journals, &empty, uid), Vec::<String>::new());
     let returned = resurrected(&empty, &journals, uid).join("; ");
-    for expected in ["promised", "keeps", "the lead of edge-1 keeps", "the home wants"] {
+    for expected in ["promised", "keeps", "the leader of edge-1 keeps", "the home wants"] {
         assert!(returned.contains(expected), "{returned}");
     }
     assert_eq!(resurrected(&empty, &journals, "another"), Vec::<String>::new());

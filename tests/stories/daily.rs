@@ -22,7 +22,7 @@ pub(crate) const STORIES: &[Story] = &[
 ];
 
 static ROOT: Need = Need::without_preparation(|| {
-    (!rustix::process::geteuid().is_root()).then(|| "mounts and control groups need root".into())
+    (!rustix::process::geteuid().is_root()).then(|| "mounts and cgroups need root".into())
 });
 
 /// The application `shop`, whose only replica prints `line` three times and then sleeps.
@@ -65,7 +65,7 @@ fn change_is_planned_followed_in_logs_and_rolled_back() {
     assert_ne!(stage.replicas_ready(), tokens);
     stage.run(&["rollback", "app/shop", "--to", "1", "--wait"]).ok();
     assert!(stage.run_with(&["apply", "-f", "-"], &shop("one").to_string()).ok().contains("unchanged"));
-    let explanation = stage.await_output(&["explain", "app/shop"], "1 of 1 copies are ready now");
+    let explanation = stage.await_output(&["explain", "app/shop"], "1 of 1 replicas are ready now");
     assert!(explanation.lines().count() == 5 && explanation.contains("web-0"), "{explanation}");
 
     stage.run(&["delete", "app/shop", "--wait"]).ok();
@@ -111,7 +111,7 @@ fn replica_allows_exec_resolves_its_peer_and_obeys_limits() {
         json!({"limits": {"memory": "32Mi", "cpu": "500m"}});
     let applied = stage.run_with(&["apply", "-f", "-"], &greedy.to_string());
     if applied.stderr.contains("resources.limits.cpu, containers[0].resources.limits.memory has no effect") {
-        return println!("control groups are unavailable here, and `apply` has warned of it");
+        return println!("cgroups are unavailable here, and `apply` has warned of it");
     }
     stage.await_output(&["get", "replicas", "--app", "greedy", "-o", "wide"], "ended with signal 9");
 }

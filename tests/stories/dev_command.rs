@@ -233,7 +233,7 @@ fn dev_fleet_stops_cleanly_and_restarts_unchanged() {
         let path = folder.path().join("state").join("logs").join(format!("{log}.log"));
         let text = std::fs::read_to_string(path).unwrap();
         // A lead's hand-over names its reason in the same words.
-        let lines = text.lines().filter(|line| !line.contains("hands the lead to"));
+        let lines = text.lines().filter(|line| !line.contains("hands leadership to"));
         let stops = lines.filter(|line| line.contains("hub stops") || line.contains("agent stops")).count();
         assert_eq!(stops, 2, "{log} shut down cleanly both times");
     }
@@ -567,7 +567,7 @@ fn time_lapse_parts_two_peaks_and_makes_room_for_waiting_replicas() {
         let all_run = replicas.len() == 10 && replicas.iter().all(|replica| replica["ready"] == true);
         if all_run && node_of("web") != node_of("db") { Ok(()) } else { Err(format!("{replicas:#?}")) }
     });
-    dev.await_line_unless_seen(" has found room on ");
+    dev.await_line_unless_seen(" now fits on ");
     prints(&dev, "explain", "and asks for 1500m");
     prints(&dev, "get", "corner-shop/worker-7");
     prints(&dev, "describe", "of 168 hours measured");

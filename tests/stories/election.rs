@@ -58,7 +58,7 @@ fn wait_for_voters(fleet: &Fleet, count: usize, excluded: &[&str]) -> BTreeMap<S
 /// Waits for a lead whose term is above `term`; returns its name and term. With 0, any lead will do.
 fn lead_above(fleet: &Fleet, term: u64) -> (String, u64) {
     fleet
-        .until("a lead of a later term", |fleet| {
+        .until("a leader of a later term", |fleet| {
             let cluster = cluster(fleet)?;
             match &cluster.lead {
                 Some(lead) if cluster.term > term && cluster.nodes_ready > 0 => {
@@ -107,7 +107,7 @@ fn killed_lead_is_replaced_without_disturbing_other_nodes() {
     assert_ne!(successor, lead, "the killed lead is replaced");
     apply(&fleet, "beta", 2, 2);
     fleet
-        .until("the new application is placed, and the old lead's replicas have moved", |fleet| {
+        .until("the new application is placed, and the old leader's replicas have moved", |fleet| {
             let apps = fleet.apps().map_err(|e| e.to_string())?;
             let ready: Vec<_> = apps.iter().map(|a| (a.name.to_string(), a.replicas_ready)).collect();
             let all_ready = apps.len() == 2 && apps.iter().all(|a| a.replicas_ready >= a.replicas_wanted);
@@ -125,7 +125,11 @@ fn killed_lead_is_replaced_without_disturbing_other_nodes() {
     fleet.local.wait_agent(lead_index).unwrap();
     fleet.settle(&[("alpha".to_owned(), 6), ("beta".to_owned(), 4)]).unwrap();
     let (current_lead, term) = lead_above(&fleet, 0);
-    assert_eq!((current_lead, term), (successor, successor_term), "the old lead's return causes no election");
+    assert_eq!(
+        (current_lead, term),
+        (successor, successor_term),
+        "the old leader's return causes no election"
+    );
     let watched = watch.end();
     assert!(watched.seen > 0, "a watch that sees nothing proves nothing");
     never("two copies of what may run once", &watched.doubles);
@@ -237,7 +241,7 @@ fn cold_boot_starts_autonomous_replicas_at_once_and_fenced_ones_with_a_majority(
         if wanted.is_subset(&found) { Ok(found) } else { Err(format!("{found:?} of {wanted:?}")) }
     })
     .unwrap();
-    assert_eq!(found, wanted, "without a lead, nothing that needs a lease runs");
+    assert_eq!(found, wanted, "without a leader, nothing that needs a lease runs");
 
     fleet.local.start_agent(second_index).unwrap();
     until("with a majority fenced copies run too", || {

@@ -109,7 +109,7 @@ fn sites_federate_with_a_hub_and_go_on_without_it() {
     // The hub may have spread one more round before it died.
     let with_hub = [0, 1, 2].map(|agent| rounds_at(&stage, agent)).into_iter().max().unwrap();
     await_rounds(&stage, with_hub + 1);
-    until("a lead to have summed", || {
+    until("a leader to have summed", || {
         let summed = |site| {
             stage.metric(&format!("edge-{site}/node-1"), "codeco_federation_rounds_total{result=\"summed\"}")
         };
@@ -205,7 +205,7 @@ fn models_are_signed_shown_rolled_back_promoted_and_exported() {
     std::fs::write(stage.fleet.hub_state().join("model"), wire::encode(&fact).unwrap()).unwrap();
     stage.fleet.start_hub().unwrap();
     stage.fleet.wait_hub().unwrap();
-    until("the lead to have verified it", || {
+    until("the leader to have verified it", || {
         let versions = items_at(&stage, 0, &["models", "show"]);
         let has_it = versions[0]["card"]["version"] == 5 && versions[0]["signedBy"].is_string();
         if has_it { Ok(()) } else { Err(format!("{versions:#?}")) }

@@ -143,7 +143,7 @@ fn replica_resumes_from_its_checkpoint_despite_killed_members() {
     // The next step needs the lead on another node, so move the copy until that holds.
     let mut copy_number = 2;
     while counting.lead() == current_node {
-        assert!(copy_number < 10, "the copy keeps landing on the lead's node");
+        assert!(copy_number < 10, "the copy keeps landing on the leader's node");
         let draining = counting.drain(&current_node, copy_number);
         copy_number += 1;
         let (count, fresh, next) = counting.await_start(copy_number);

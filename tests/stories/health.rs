@@ -32,7 +32,7 @@ const STATES: [(&str, State, Option<State>); 14] = [
     ("lost-site", ("Unknown", "Unknown", &["ClusterUnreachable"]), None),
     ("no-label", ("Degraded", "Degraded", &["NoMatchingNode"]), Some(HOME_UNREACHABLE)),
     ("rolled-back", ("Running", "Healthy", &["RolledBack"]), None),
-    ("scheduled", ("Scheduled", "Healthy", &[]), None),
+    ("scheduled", ("Scheduled", "Healthy", &[]), Some(HOME_UNREACHABLE)),
     ("soaking", ("Progressing", "Progressing", &[]), Some(HEALTHY)),
     ("stopped-rollout", ("Failed", "Failed", &["RolloutStopped"]), None),
     ("too-big", ("Degraded", "Degraded", &["InsufficientCapacity"]), Some(HOME_UNREACHABLE)),
@@ -171,6 +171,10 @@ impl Views<'_> {
                 own.filter_map(|line| line.split(&format!("{key}=\"")).nth(1)?.split('"').next()).collect()
             };
             expect("app_health", &values("codeco_app_health{", "health"), &[health].into())?;
+            let sample = format!("codeco_app_replicas_ready{{app_namespace=\"default\",app=\"{name}\"}} ");
+            let ready = metrics.lines().find_map(|line| line.strip_prefix(&sample)?.parse::<f64>().ok());
+            let listed = named(&self.apps)["replicasReady"].as_f64().filter(|_| health != "Unknown");
+            expect("app_replicas_ready", &ready, &listed)?;
             expect("app_problem", &values("codeco_app_problem{", "reason"), &expected.into_iter().collect())?;
         }
         Ok(())
@@ -192,14 +196,12 @@ impl Views<'_> {
 }
 
 /// Waits until all views of the hub, or else of the first agent, show the expected states.
-fn await_agreement(stage: &Stage, has_hub: bool) {
+fn await_agreement(stage: &Stage, has_hub: bool, states: [(&str, State); 14]) {
     let run = |arguments: &[&str]| if has_hub { stage.run(arguments) } else { stage.run_at(0, arguments) };
     let json = |arguments: &[&str]| {
         serde_json::from_str(&run(&[arguments, &["-o", "json"]].concat()).stdout).unwrap_or(Value::Null)
     };
     let api = Api::new(&stage.fleet.access().unwrap(), stage.fleet.apis()[..1].to_vec()).unwrap();
-    let states =
-        STATES.map(|(name, state, without_hub)| (name, without_hub.filter(|_| !has_hub).unwrap_or(state)));
     let views = until("all lists to agree", || {
         let views = Views {
             run: &run,
@@ -241,33 +243,47 @@ fn all_views_agree_on_every_state_with_and_without_the_hub() {
         Stage::with(3, 2, RuntimeKind::Process, Vec::new(), |fleet| fleet.play_sources().unwrap());
     stage.clusters_ready();
     set_up(&mut stage);
-    await_agreement(&stage, true);
+    await_agreement(&stage, true, STATES.map(|(name, state, _)| (name, state)));
 
     let last_line = "cannot open the database";
     stage.await_output(&["status"], last_line);
     stage.await_output(&["describe", "app/crash-loop"], last_line);
+    stage.await_output(&["describe", "app/stopped-rollout"], last_line);
+    let waited = stage.run(&["wait", "app/crash-loop", "--for=condition=Ready", "--timeout=0"]);
+    assert!(waited.failed_with_exit_code(7).contains(last_line));
     for name in ["app/stopped-rollout", "app/rolled-back"] {
         for options in [&[][..], &["--wait"], &["-o", "json"]] {
             stage.run(&[&["rollout", "status", name], options].concat()).failed_with_exit_code(1);
         }
     }
     stage.run(&["rollout", "status", "app/healthy", "--wait"]).ok();
+    stage.run(&["wait", "job/two-problems", "--for=condition=Failed"]).ok();
+    stage.run(&["wait", "app/two-problems", "--for=condition=Ready"]).failed_with_exit_code(1);
+    stage.run(&["wait", "app/stopped-rollout", "--for=condition=Available"]).ok();
+    assert_eq!(
+        stage.run(&["get", "jobs", "-o", "name"]).ok(),
+        "app/finished\napp/scheduled\napp/two-problems\n"
+    );
     stage.run(&["rollout", "status", "app/soaking", "--timeout", "1s"]).failed_with_exit_code(7);
 
     stage.fleet.kill_hub();
-    await_agreement(&stage, false);
+    await_agreement(
+        &stage,
+        false,
+        STATES.map(|(name, state, without_hub)| (name, without_hub.unwrap_or(state))),
+    );
+    let at_agent = stage.run_at(0, &["rollout", "status", "app/stopped-rollout"]);
+    assert!(at_agent.failed_with_exit_code(1).contains("[app-not-ready]"));
 
     stage.fleet.start_hub().unwrap();
     stage.fleet.wait_hub().unwrap();
-    until("the restarted hub to count the stopped rollout", || {
-        let status: Value = serde_json::from_str(&stage.run(&["status", "-o", "json"]).ok()).unwrap();
-        assert_eq!(status["counts"]["apps"], STATES.len(), "no application drops out of the counts");
-        let stopped = stage.run(&["get", "app/stopped-rollout"]).ok();
-        assert!(stopped.contains("RolloutStopped"), "{stopped}");
-        expect(
-            "status",
-            &(&status["isHub"], status["warnings"].as_array().map(Vec::len)),
-            &(&json!(true), Some(0)),
-        )
-    });
+    let status: Value = serde_json::from_str(&stage.run(&["status", "-o", "json"]).ok()).unwrap();
+    assert_eq!(status["counts"]["apps"], STATES.len(), "no application drops out of the counts");
+    // The restarted hub has never had a report from the dead node.
+    let unreported: State = ("Degraded", "Degraded", &["NotReported"]);
+    await_agreement(
+        &stage,
+        true,
+        STATES.map(|(name, state, _)| (name, if name == "lost-node" { unreported } else { state })),
+    );
 }

@@ -173,8 +173,8 @@ impl AttackedFleet {
         for (sender_cluster, to, message, text) in [
             ("edge-2", "edge-1/node-2", &fence, "a message for the ledger"),
             ("edge-1", "edge-1/node-2", &grant, "a message for the ledger"),
-            ("edge-2", "edge-1/node-1", &recall, "a message for the lead"),
-            ("edge-1", "edge-1/node-1", &recall, "a message for the lead"),
+            ("edge-2", "edge-1/node-1", &recall, "a message for the leader"),
+            ("edge-1", "edge-1/node-1", &recall, "a message for the leader"),
         ] {
             let sender = credentials(&self.ca, node_role(sender_cluster));
             let id = sender.identity().to_string();

@@ -206,7 +206,7 @@ fn without_a_hub_every_site_is_asked_or_shown_as_unknown() {
             "{refused}"
         );
     }
-    until("the lead that was connected to the dead one to know it as dead", || {
+    until("the leader that was connected to the dead one to know it as dead", || {
         let nodes = stage.list(&["get", "nodes", "--cluster", "edge-2"]);
         let is_dead = |node: &Value| node["status"] == "Unknown" && node["lead"] == false;
         if !nodes.is_empty() && nodes.iter().all(is_dead) { Ok(()) } else { Err(format!("{nodes:#?}")) }

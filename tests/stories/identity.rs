@@ -74,7 +74,7 @@ fn cut_off_cluster_renews_its_own_certificates_and_keeps_working() {
     let mut stage = Stage::with_hub(1, 3, RuntimeKind::Simulated, Vec::new(), short_lived(), |_| {});
     stage.apply(&workspace("deploy/examples/media-streaming.yaml"));
     let members = ["edge-1/node-1", "edge-1/node-2", "edge-1/node-3"];
-    let lead = until("the lead to be made an issuer", || {
+    let lead = until("the leader to be made an issuer", || {
         let cert = cert(&stage, members[0]);
         if cert["issuesUntil"].is_u64() { Ok(cert) } else { Err(format!("{cert:#}")) }
     });

@@ -47,7 +47,7 @@ fn finished_jobs_free_their_resources_and_schedules_need_no_hub() {
     stage.fleet.kill(Some(0));
     stage.fleet.start_agent(0).unwrap();
     let enough = line_count(&ticks) + 3;
-    until("three runs without a hub, under another lead", || {
+    until("three runs without a hub, under another leader", || {
         if line_count(&ticks) >= enough { Ok(()) } else { Err(line_count(&ticks).to_string()) }
     });
     stage.fleet.start_hub().unwrap();

@@ -88,6 +88,9 @@ const REFUSED: &[(&str, &str)] = &[
     ("kubectl get secrets", "-o manifest"),
     ("kubectl logs -l tier=front", "--all"),
     ("kubectl delete pod web-0", "codeco restart"),
+    ("kubectl delete pod shop/web-0", "codeco restart"),
+    ("kubectl delete job shop", "codeco delete app/shop"),
+    ("kubectl wait --for=condition=Ready pod -l tier=front", "codeco wait app/NAME"),
     ("kubectl cp web-0:/tmp/a /tmp/a", "codeco exec"),
 ];
 

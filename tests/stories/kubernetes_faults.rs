@@ -228,7 +228,7 @@ impl Testbed {
             let index = fleet.local.agents().iter().position(|agent| Some(&agent.name) == lead.as_ref());
             index.ok_or_else(|| format!("{lead:?}"))
         };
-        self.fleet.until("there is a lead", poll).unwrap()
+        self.fleet.until("there is a leader", poll).unwrap()
     }
 
     fn restart_agent(&mut self, agent: usize) {
@@ -294,7 +294,7 @@ fn long_process_failures_during_placement_lose_no_pod() {
             let follower = (bed.lead() + 1) % NODES as usize;
             bed.restart_agent(follower);
         }),
-        ("the lead is killed", |bed| {
+        ("the leader is killed", |bed| {
             let lead = bed.lead();
             bed.restart_agent(lead);
         }),
@@ -395,7 +395,7 @@ fn change_cluster_and_spec(size: Size) {
         });
         left.unwrap();
     });
-    case(&mut bed, "the lead's machine and Node go while the hub is down", remove_the_leads_node);
+    case(&mut bed, "the leader's machine and Node go while the hub is down", remove_the_leads_node);
 }
 
 /// The next lead forgets the node, and the hub learns of that when it is back.

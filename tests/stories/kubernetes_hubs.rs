@@ -91,7 +91,7 @@ fn second_hub_takes_over_new_applications_without_duplicates() {
     cluster.kubectl(&wait, "").unwrap();
     let message =
         cluster.kubectl(&["get", "codecoapp", "web", "-o", "jsonpath={.status.errorMsg}"], "").unwrap();
-    assert!(message.contains(&first_hub) && message.contains("not heard"), "{message}");
+    assert!(message.contains(&first_hub) && message.contains("unreachable"), "{message}");
     cluster
         .kubectl(&["wait", "--for=condition=Ready=Unknown", "codecoapp/web", "--timeout=60s"], "")
         .unwrap();

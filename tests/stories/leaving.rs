@@ -82,7 +82,7 @@ fn restarted_node_stays_a_member_and_a_leaving_one_is_removed_at_once() {
     let clusters: Vec<ClusterView> = fleet.get("clusters").unwrap();
     let lead = format!("edge-1/{}", clusters[0].lead.as_ref().unwrap());
     let refused = fleet.codeco(&["node", "leave", &lead]).unwrap_err().to_string();
-    assert!(refused.contains("[node-not-left]") && refused.contains("are no majority"), "{refused}");
+    assert!(refused.contains("[node-not-left]") && refused.contains("are not a quorum"), "{refused}");
     let watched = watch.end();
     assert!(watched.seen > 0, "a watch that sees nothing proves nothing");
     never("two copies of what may run once", &watched.doubles);
@@ -140,7 +140,7 @@ fn drain_of_an_empty_lead_ends_when_another_node_leads_alone() {
     let fleet = Fleet::start(FleetShape { clusters: 1, nodes: 2, lease: Lease::Long }).unwrap();
     let cluster = || fleet.get::<ClusterView>("clusters").unwrap().remove(0);
     // The drain waits only for a successor that the hub shows as ready.
-    let old_lead = until("a lead and a second ready node", || {
+    let old_lead = until("a leader and a second ready node", || {
         let mut nodes = fleet.nodes().unwrap();
         nodes.retain(|node| node.ready);
         assert_eq!(nodes.len(), 2);

@@ -63,7 +63,7 @@ impl FaultScene {
     /// Applies the application and picks the victim: the agent with index `which`, or any suitable one.
     fn new(fleet: Fleet, which: Option<usize>) -> Self {
         let lead = fleet
-            .until("three voters and a lead", |fleet| {
+            .until("three voters and a leader", |fleet| {
                 let clusters: Vec<ClusterView> = fleet.get("clusters").map_err(|e| e.to_string())?;
                 let cluster = clusters.first().ok_or("no cluster is known")?;
                 let voters = cluster
@@ -402,6 +402,6 @@ fn offline_node_keeps_autonomous_copies_reports_the_cut_and_recovers() {
             events.iter().filter(is_cut_off_event).map(|event| event.message.clone()).collect();
         if messages.is_empty() { Err(format!("{} other events", events.len())) } else { Ok(messages) }
     });
-    assert!(cut_off.unwrap().iter().any(|message| message.contains("hears no other member")));
+    assert!(cut_off.unwrap().iter().any(|message| message.contains("cannot reach any other member")));
     scene.end(None);
 }

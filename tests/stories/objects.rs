@@ -160,7 +160,7 @@ fn contents_reach_only_their_cluster_outlast_hub_and_lead_and_follow_revisions()
     let hub = [shop.fleet.local.hub_state()];
     let (here, there) = (shop.states("edge-1"), shop.states("edge-2"));
 
-    println!("the copy starts on the lead of edge-1, and only that cluster gets the contents");
+    println!("the copy starts on the leader of edge-1, and only that cluster gets the contents");
     let clusters: Vec<ClusterView> = shop.fleet.get("clusters").unwrap();
     let lead = clusters.iter().find(|it| it.name.as_str() == "edge-1").unwrap().lead.clone().unwrap();
     let agents = shop.fleet.local.agents();
@@ -260,7 +260,7 @@ fn contents_outlast_scaling_and_export_and_serve_only_their_application() {
 
     println!("a rollback to a revision without contents ends their travel");
     expect("apply", bare, "created");
-    expect("plan", &whole, "+ Secret/db: begins to travel");
+    expect("plan", &whole, "+ Secret/db: now propagated");
     assert!(parcels(&hub).is_empty(), "a plan stores nothing");
     expect("apply", &whole, "configured");
     shop.codeco(&["rollback", "app/shop"]);

@@ -55,7 +55,7 @@ fn rebalance_spreads_crowded_replicas_without_downtime() {
     crowd_first_node(&fleet, &history_file);
 
     let plan = fleet
-        .until("the lead to know that both other nodes are open again", |fleet| {
+        .until("the leader to know that both other nodes are open again", |fleet| {
             let plan = rebalance(fleet, &[]);
             let places = plan["moves"].as_array().unwrap().iter().map(|step| step["to"].to_string());
             if places.collect::<BTreeSet<_>>().len() == 2 { Ok(plan) } else { Err(format!("{plan:#}")) }
@@ -124,7 +124,7 @@ fn replicas_move_to_make_room_for_a_large_one() {
     apply("large", 1, 3);
     fleet.settle(&[("large".to_owned(), 1), ("small".to_owned(), 4)]).unwrap();
     let events = fleet.codeco(&["get", "events", "-o", "json"]).unwrap();
-    assert!(events.contains("replicas that move to make room for default/large/work-0: 1\""), "{events}");
+    assert!(events.contains("replicas that move to free capacity for default/large/work-0: 1\""), "{events}");
 }
 
 fn higher_class_preempts_a_lower_one_if_no_move_makes_room() {

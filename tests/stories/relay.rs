@@ -278,7 +278,7 @@ fn members_that_reach_only_the_hub_connect_through_its_relay() {
         assert!(link.mtu.is_none_or(|mtu| mtu >= 1_200), "{link:?}");
     }
     // The leads of both clusters connect, although one of them can only dial out.
-    let between = fleet.until("the leads are linked", || fleet.link("west/a", "east/c"));
+    let between = fleet.until("the leaders are linked", || fleet.link("west/a", "east/c"));
     assert_eq!(between.via.as_deref(), Some("hub"), "{between:?}");
     let direct = fleet.until("the hub is linked", || fleet.link("west/a", "hub"));
     assert_eq!(direct.via, None);

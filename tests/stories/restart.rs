@@ -110,7 +110,7 @@ fn killed_members_come_back_to_the_same_state() {
     for lead in &leads {
         fleet.local.kill_agent(*lead);
     }
-    assert_eq!(come_back(&mut fleet), before, "after the leads were killed");
+    assert_eq!(come_back(&mut fleet), before, "after the leaders were killed");
 
     let others: Vec<usize> = (0..fleet.local.agents().len()).filter(|agent| !leads.contains(agent)).collect();
     for other in others {

@@ -75,7 +75,7 @@ fn summary_keeps_true_times_and_the_past_across_the_hubs_death() {
     let bystander = at_agent("edge-1/node-2");
     let victim = stage.agent("edge-2/node-2").api();
     let victim = stage.fleet.agents().iter().position(|agent| agent.api() == victim).unwrap();
-    until("the lead to have its cluster's replicas", || {
+    until("the leader to have its cluster's replicas", || {
         let rows: List<ReplicaRow> = lead.request("summary/replicas?cluster=edge-2&state=running", None)?;
         if rows.items.len() == 4 { Ok(()) } else { Err(format!("{rows:#?}")) }
     });

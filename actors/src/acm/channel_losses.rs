@@ -29,7 +29,7 @@ fn check(channel: &TrafficView, loss: &ChannelLossView) -> Option<CheckView> {
 
 fn remedy(reason: LossReason) -> &'static str {
     match reason {
-        LossReason::NoEntrance => "end the program that holds the channel's address",
+        LossReason::NoEntrance => "stop the process that holds the channel's address",
         LossReason::Stranger => "give the caller a channel of its own, or stop it",
         LossReason::Unchecked => {
             "run the agent as root on Linux 5.13 with nftables and cgroup v2, or have the sender keep its socket open"
@@ -43,7 +43,7 @@ fn remedy(reason: LossReason) -> &'static str {
         LossReason::SocketClosed => {
             "check that the receiver keeps running, and that the sender waits for its answers"
         }
-        LossReason::SocketFull => "have the program read faster, or enlarge its socket's buffer",
+        LossReason::SocketFull => "make the receiver read faster, or enlarge its socket's buffer",
         LossReason::Overload => "send less, reserve more bandwidth, or raise net.core.rmem_max for bursts",
         LossReason::TooLong => "send datagrams of at most 65,507 bytes",
         LossReason::Forbidden | LossReason::Other => "see `codeco get channels -o wide`",

@@ -217,7 +217,7 @@ fn check_actors(member: &Member) -> Vec<CheckView> {
         let cause = actor.last_error.unwrap_or_default();
         let mut check =
             CheckView::new(format!("actor {}", actor.name), Verdict::Failed, "restarted it", cause);
-        check.next = Some("mend the cause; the actor is retried every half minute".to_owned());
+        check.next = Some("fix the cause; the actor is retried every half minute".to_owned());
         check
     };
     given_up.map(check).collect()
@@ -316,7 +316,7 @@ fn check_links(member: &Member) -> Vec<CheckView> {
     let found = match verdict {
         Verdict::Ok => format!("{up} up"),
         _ => format!(
-            "{up} up; silent: {}; down: {}",
+            "{up} up; unreachable: {}; down: {}",
             or_none(&names_with(LinkStatus::Silent)),
             or_none(&names_with(LinkStatus::Down))
         ),

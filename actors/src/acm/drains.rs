@@ -131,7 +131,9 @@ impl Routine for Follower {
         match follow(&self.member, &self.home, |_| heard.clone()).await {
             Ok(()) => self.followed = Some(heard),
             // The home's supervisor reports its failures, and the next run tries again.
-            Err(DrainError::Home(why)) => tracing::debug!(why, "the home has not heard the hubs' drains yet"),
+            Err(DrainError::Home(why)) => {
+                tracing::debug!(why, "the home has not yet received the hubs' list of drains");
+            }
             Err(error @ DrainError::File(_)) => return Err(error.to_string()),
         }
         Ok(())

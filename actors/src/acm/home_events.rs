@@ -66,7 +66,7 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
             member.record_about(&id, Normal, "Accepted", format!("cluster {cluster} runs it on node {node}"));
         }
         HomeNote::HandedBack(id, cluster, why) => {
-            member.record_about(&id, Normal, "HandedBack", format!("cluster {cluster} gave it back: {why}"));
+            member.record_about(&id, Normal, "HandedBack", format!("cluster {cluster} returned it: {why}"));
         }
         HomeNote::ClusterLost(id, cluster, has_surely_stopped) => {
             let effect = if has_surely_stopped {
@@ -74,7 +74,7 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
             } else {
                 "may still run it: a second copy may start elsewhere"
             };
-            let message = format!("cluster {cluster} is not heard, and {effect}");
+            let message = format!("cluster {cluster} is unreachable, and {effect}");
             member.record_about(&id, Warning, "ClusterLost", message);
         }
         HomeNote::Reconciled(id, kept, dropped) => {
@@ -83,15 +83,15 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
         }
         HomeNote::AdoptedApp(uid, name, previous_epoch) => {
             let message = format!(
-                "its home {} has been silent for adoptAfter: {} is its home from now on; running copies are \
-                 left alone",
+                "its home {} has been unreachable for adoptAfter: {} has adopted the application; its replicas \
+                 keep running",
                 name_of(previous_epoch.owner),
                 member.full_name()
             );
             app(Warning, "AppAdopted", uid, &name, message);
         }
         HomeNote::NotAdopted(uid, name) => {
-            let message = "its home has been silent for adoptAfter, but one of its services has the policy fence: \
+            let message = "its home has been unreachable for adoptAfter, but one of its services has the policy fence: \
                            no other member may act for it, and it stays as it is until its home is back, or \
                            `codeco take-over`";
             app(Warning, "NotAdopted", uid, &name, message.into());
@@ -141,15 +141,16 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
         }
         HomeNote::BrakeEngaged(missing) => {
             let message = format!(
-                "{} of {} clusters are silent at once, so this home may be the one that is cut off: none counts as \
-                 lost until enough are heard again, or an operator runs `codeco brake release CLUSTER`",
+                "{} of {} clusters are unreachable at once, so this home may be the one that is cut off: none \
+                 counts as lost until enough are reachable again, or an operator runs `codeco brake release \
+                 CLUSTER`",
                 missing.silent, missing.total
             );
             home(Warning, "BrakeEngaged", message);
         }
         HomeNote::BrakeReleased => {
-            let message = "enough clusters are heard again: those that are still silent will count as lost after \
-                           the usual time";
+            let message = "enough clusters are reachable again: those that are still unreachable will count as \
+                lost after the usual time";
             home(Normal, "BrakeReleased", message.into());
         }
         HomeNote::Unplaceable(id, why) => {

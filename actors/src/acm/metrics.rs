@@ -85,32 +85,32 @@ fn of_clusters<'a>(views: impl IntoIterator<Item = &'a View>, now: BootTime) -> 
 /// Returns the metrics of the applications that this member owns. Blocks on the home, so it must not be
 /// called from an async task.
 #[must_use]
-pub fn app_metrics(runtime: &tokio::runtime::Handle, home: &HomeRef) -> Vec<Metric> {
+pub fn app_metrics(runtime: &tokio::runtime::Handle, member: &Member, home: &HomeRef) -> Vec<Metric> {
     // A restarting home does not answer for a moment: export no samples rather than zeros.
-    let counts = runtime.block_on(ask(home, |home, _, _| counts(home))).unwrap_or_default();
-    let gauge = |spec: MetricSpec, read: fn(&AppFigures) -> u32| {
-        spec.with(
-            counts
-                .iter()
-                .map(|((namespace, app), counts)| {
-                    let labels = vec![("app_namespace", namespace.clone()), ("app", app.clone())];
-                    (labels, f64::from(read(counts)))
-                })
-                .collect(),
-        )
+    let mut counts = runtime.block_on(ask(home, |home, _, _| counts(home))).unwrap_or_default();
+    // The home knows only what leaders last reported about the newest copies, so the assessment takes precedence.
+    for (key, ready) in super::changes::ready_replicas(member) {
+        counts.entry(key).and_modify(|figures| figures.ready = ready);
+    }
+    let gauge = |spec: MetricSpec, read: fn(&AppFigures) -> Option<u32>| {
+        let samples = counts.iter().filter_map(|((namespace, app), counts)| {
+            let labels = vec![("app_namespace", namespace.clone()), ("app", app.clone())];
+            Some((labels, f64::from(read(counts)?)))
+        });
+        spec.with(samples.collect())
     };
     vec![
-        gauge(catalog::APP_REPLICAS, |counts| counts.wanted),
+        gauge(catalog::APP_REPLICAS, |counts| Some(counts.wanted)),
         gauge(catalog::APP_REPLICAS_READY, |counts| counts.ready),
-        gauge(catalog::APP_REPLICAS_AWAITING_DATA, |counts| counts.awaiting_data),
-        gauge(catalog::APP_ROLLED_BACK, |counts| counts.is_rolled_back.into()),
+        gauge(catalog::APP_REPLICAS_AWAITING_DATA, |counts| Some(counts.awaiting_data)),
+        gauge(catalog::APP_ROLLED_BACK, |counts| Some(counts.is_rolled_back.into())),
     ]
 }
 
 /// The numbers of an application's replicas, and the state of its version.
 struct AppFigures {
     wanted: u32,
-    ready: u32,
+    ready: Option<u32>,
     awaiting_data: u32,
     is_rolled_back: bool,
 }
@@ -144,7 +144,7 @@ fn counts(home: &Home) -> BTreeMap<(String, String), AppFigures> {
             let wanted = wanted.saturating_sub(app.count_idle_jobs() + count_added(app));
             let counts = AppFigures {
                 wanted,
-                ready: ready(app),
+                ready: Some(ready(app)),
                 awaiting_data: app.count_awaiting_data(),
                 is_rolled_back: app.rolled_back().is_some(),
             };

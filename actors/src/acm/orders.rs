@@ -206,7 +206,7 @@ impl<I: Inspector> OrderGate<I> {
                     .map_err(|e| e.to_string())
             }
             InspectRequest::Classes => {
-                wire::encode(&self.member.classes().signed().ok_or("no classes of sources are known here")?)
+                wire::encode(&self.member.classes().signed().ok_or("no source classes are known here")?)
                     .map_err(|e| e.to_string())
             }
             InspectRequest::Apps(after) => {

@@ -202,7 +202,7 @@ impl Effects<Ledger> for LedgerEffects {
         if ready {
             self.member.readiness.met("lease");
         } else {
-            self.member.readiness.unmet("lease", "the cluster's lead has not granted one");
+            self.member.readiness.unmet("lease", "the cluster's leader has not granted one");
         }
         let reasons = self.member.readiness.reasons();
         let mut facts = ledger.facts();
@@ -252,7 +252,7 @@ fn ledger_note(member: &Member, note: LedgerNote) -> NewEvent {
         LedgerNote::SlotsExhausted => (
             EventType::Warning,
             "SlotsExhausted",
-            "the table of replicas is full: a request from the lead was ignored".into(),
+            "the table of replicas is full: a request from the leader was ignored".into(),
         ),
         LedgerNote::UnknownWorkload(replica, token) => (
             EventType::Warning,
@@ -271,7 +271,7 @@ fn ledger_note(member: &Member, note: LedgerNote) -> NewEvent {
             ),
         ),
         LedgerNote::StaleOrder(term) => {
-            (EventType::Warning, "StaleOrder", format!("an order of term {term} was refused"))
+            (EventType::Warning, "StaleOrder", format!("a request of term {term} was refused"))
         }
         LedgerNote::Maintenance(Maintenance::Open) => {
             (EventType::Normal, "Opened", "an operator has uncordoned this node".into())
@@ -297,13 +297,15 @@ fn ledger_note(member: &Member, note: LedgerNote) -> NewEvent {
             EventType::Warning,
             "JournalDisowned",
             format!(
-                "its journal belongs to member {previous_member}: all that it promises is stopped before this node takes work"
+                "its journal belongs to member {previous_member}: its replicas are stopped before this node \
+                 accepts new ones"
             ),
         ),
         LedgerNote::LeaseEnded => (
             EventType::Warning,
             "LeaseEnded",
-            "no lead has answered in time: replicas that need a lease are stopped, all others run on".into(),
+            "no leader has answered in time: replicas that need a lease are stopped, all others run on"
+                .into(),
         ),
     };
     NewEvent { kind, reason, object_kind: "Node", object: member.name.clone(), message }
@@ -475,12 +477,12 @@ fn elector_note(member: &Member, cluster: &ClusterName, note: ElectorNote) -> Ne
         ElectorNote::Elected(term) => (
             EventType::Normal,
             "Elected",
-            format!("{} is the lead now, in term {}", member.name, term.number),
+            format!("{} is the leader now, in term {}", member.name, term.number),
         ),
         ElectorNote::SteppedDown(term, why) => (
             EventType::Warning,
             "Resigned",
-            format!("{} is no longer the lead, term {}: {why}", member.name, term.number),
+            format!("{} is no longer the leader, term {}: {why}", member.name, term.number),
         ),
         ElectorNote::HandedOver(term, successor, cause) => {
             let why = match cause {
@@ -491,7 +493,7 @@ fn elector_note(member: &Member, cluster: &ClusterName, note: ElectorNote) -> Ne
             (
                 EventType::Normal,
                 "LeadHandedOver",
-                format!("{own} ends term {} and hands the lead to {successor}, because {why}", term.number),
+                format!("{own} ends term {} and hands leadership to {successor}, because {why}", term.number),
             )
         }
         ElectorNote::VoterLeft(voter, standing) => {
@@ -519,7 +521,7 @@ fn elector_note(member: &Member, cluster: &ClusterName, note: ElectorNote) -> Ne
         ElectorNote::BadSnapshot(why) => (
             EventType::Warning,
             "BadSnapshot",
-            format!("records of the lead cannot be read and were ignored: {why}"),
+            format!("records of the leader cannot be read and were ignored: {why}"),
         ),
     };
     NewEvent { kind, reason, object_kind: "Cluster", object: cluster.to_string(), message }

@@ -78,8 +78,9 @@ async fn send_warnings(member: &Member, since: WallTime) {
 /// Stores the copies that `from` has sent as JSON, if it is this node's lead.
 pub(crate) fn keep_events(member: &Member, from: &Identity, events: &str) -> Result<Vec<u8>, String> {
     let lead = member.shared_state.with_views(|views| Some(views.get(from.id)?.member()?.name.clone()));
-    let lead =
-        lead.filter(|_| member.fact().lead == Some(from.id)).ok_or("a node keeps only its lead's events")?;
+    let lead = lead
+        .filter(|_| member.fact().lead == Some(from.id))
+        .ok_or("a node keeps only its leader's events")?;
     let events: Vec<EventView> = serde_json::from_str(events).map_err(|error| error.to_string())?;
     for event in events {
         member.events.keep(EventView { member: lead.clone(), ..event });

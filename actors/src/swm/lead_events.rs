@@ -125,7 +125,7 @@ pub(super) fn record_lead_note(member: &Arc<Member>, cluster: &ClusterName, note
             Warning,
             "HomeLost",
             &replica,
-            "its home has been silent for lostAfter: it is stopped here before it may start elsewhere".into(),
+            "its home has been unreachable for lostAfter: it is stopped here before it may start elsewhere".into(),
         ),
         LeadNote::AwaitsHome(replica) => replica_event(
             Warning,
@@ -175,7 +175,7 @@ pub(super) fn record_lead_note(member: &Arc<Member>, cluster: &ClusterName, note
             "SchedulePaused",
             &replica,
             format!(
-                "its schedule has reached {}, and the lead's clock is behind that: set the clock, or if it is right, \
+                "its schedule has reached {}, and the leader's clock is behind that: set the clock, or if it is right, \
                  `codeco restart` runs the job and counts from now",
                 codeco_protocol::api::rfc3339(reached)
             ),
@@ -202,9 +202,9 @@ pub(super) fn record_lead_note(member: &Arc<Member>, cluster: &ClusterName, note
             Normal,
             "BrakeReleased",
             if by_operator {
-                "by an operator's word the nodes that are missing are gone: their replicas are placed anew"
+                "an operator has confirmed that the missing nodes are gone: their replicas are rescheduled"
             } else {
-                "enough nodes are back: the replicas that are still missing are placed anew"
+                "enough nodes are back: the replicas that are still missing are rescheduled"
             }
             .into(),
         ),

@@ -35,7 +35,7 @@ pub(super) const PLAN_WITHIN: Micros = Micros::from_secs(1);
 /// Minimum and maximum interval between checks for due work.
 const CHECK_INTERVAL: IntervalBounds =
     IntervalBounds { min: Duration::from_millis(50), max: Duration::from_secs(5) };
-const NO_LEAD: &str = "this node does not lead its cluster";
+const NO_LEAD: &str = "this node is not its cluster's leader";
 
 /// The reason why the lead needs a plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -157,7 +157,7 @@ impl Rebalancer {
         }
         let (transfers, moves) = (transfers(&steps), steps.len());
         self.start_moves(transfers).await?;
-        self.record_event(format!("replicas that move to make room for {}: {moves}", waiting.join(", ")));
+        self.record_event(format!("replicas that move to free capacity for {}: {moves}", waiting.join(", ")));
         Ok(())
     }
 
@@ -170,7 +170,7 @@ impl Rebalancer {
         }
         self.start_moves(transfers(&plan.steps)).await?;
         let why = match cause {
-            Cause::Load => "a node has promised more than is safe, or will be busier",
+            Cause::Load => "a node has reserved more than is safe, or will be busier",
             Cause::Delay => "a channel is slower than asked for",
             Cause::Time => "there are better places",
         };
@@ -200,7 +200,7 @@ impl Rebalancer {
         let lock = tokio::time::timeout(2 * SEARCH_BUDGET, self.current.lock()).await;
         let _guard = lock.map_err(|_| "other plans are being made")?;
         let survey = self.ask(|lead, now| lead.is_ready().then(|| lead.survey(now))).await?;
-        let survey = survey.ok_or("its lead has not heard of all nodes yet")?;
+        let survey = survey.ok_or("its leader has no report from some nodes yet")?;
         let moves = usize::try_from(moves).unwrap_or(usize::MAX);
         let search = search(move || plan(&survey, moves, SEED, progress()).map(|plan| (survey, plan)));
         let (survey, plan) = search.await?;

@@ -116,7 +116,7 @@ impl AgentWatcher {
         let succession =
             async { while self.lead().is_none_or(|lead| lead == own) && changes.changed().await.is_ok() {} };
         if tokio::time::timeout(HAND_OVER_WITHIN, succession).await.is_err() {
-            tracing::info!("no other voter has taken the lead over");
+            tracing::info!("no other voter has taken over as leader");
         }
     }
 
@@ -176,7 +176,7 @@ impl LinksObserver for AgentWatcher {
         let (kind, message) = if cut_off {
             (
                 EventType::Warning,
-                "hears no other member: it is cut off, and keeps working as far as policies allow",
+                "cannot reach any other member: it is cut off, and keeps working as far as policies allow",
             )
         } else {
             (EventType::Normal, "reaches other members again")

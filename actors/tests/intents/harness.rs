@@ -221,7 +221,7 @@ impl Harness {
             match output {
                 LeadOutput::Send { to, message } => self.in_flight.push_back((id, to, message)),
                 LeadOutput::Decided(decision) => self.decisions.push(*decision),
-                LeadOutput::NeedsTerm(term) => panic!("no other lead was elected, but {term} was seen"),
+                LeadOutput::NeedsTerm(term) => panic!("no other leader was elected, but {term} was seen"),
                 LeadOutput::Journal(_) | LeadOutput::Note(_) => {}
             }
         }

@@ -10,10 +10,10 @@ use crate::session::{Output, Session};
 /// Subcommands of `brake`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BrakeCommand {
-    /// Release the brake of a cluster, so that the replicas it holds back are placed again.
+    /// Close a cluster's circuit breaker, so that the replicas it holds back are rescheduled.
     ///
     /// This confirms that the nodes missing from the cluster are gone, or that the whole cluster is gone if
-    /// its lead does not respond. Autonomous replicas that still run there will run twice
+    /// its leader does not respond. Autonomous replicas that still run there will run twice
     /// until contact is restored.
     Release {
         /// Name of the cluster.
@@ -37,7 +37,7 @@ impl BrakeCommand {
         if let Some(replicas) = released.replicas {
             writeln!(
                 session.stdout,
-                "cluster/{cluster}: brake released, {replicas} replicas are placed anew"
+                "cluster/{cluster}: circuit breaker closed, {replicas} replicas are rescheduled"
             )?;
         }
         // A home has released its own brake, which means that it treats the whole cluster as lost.

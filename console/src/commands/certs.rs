@@ -61,7 +61,7 @@ impl CertCommand {
         // `revoked.trust` is the version of the revocation list that holds this revocation.
         writeln!(
             session.stderr,
-            "Every member has heard of it once `codeco get certs -o wide` shows TRUST {}",
+            "Every member has received it once `codeco get certs -o wide` shows TRUST {}",
             revoked.trust
         )?;
         Ok(())
@@ -78,16 +78,16 @@ pub(crate) enum CaCommand {
     /// The new authority is announced to all members, then all members get new certificates, and then the old
     /// authority is dropped. Each step waits for every member. No connection is interrupted.
     Rotate(CaArgs),
-    /// Print the authority with which curl and other ordinary clients verify the API of the hub or of one node.
+    /// Print the CA certificate with which curl and other ordinary clients verify the API of the hub or of one node.
     ///
-    /// That member needs --api-name. The authority is its own, and outlasts renewals and rotations.
+    /// That member needs --api-name. The CA is its own, and outlasts renewals and rotations.
     Api(ApiCaArgs),
 }
 
 /// Arguments of `ca api`.
 #[derive(Debug, Args)]
 pub(crate) struct ApiCaArgs {
-    /// The node whose API is meant [default: the hub].
+    /// Print the CA of this node's API [default: the hub].
     #[arg(long, value_name = "CLUSTER/NODE")]
     node: Option<String>,
     /// URL of that node's API [default: the one that the hub lists].

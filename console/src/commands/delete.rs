@@ -54,10 +54,11 @@ impl DeleteArgs {
         Ok(submission)
     }
 
-    /// Returns `true` if the objects have a kind of Kubernetes, as in `deployment/web`.
-    fn names_workloads(&self) -> bool {
+    /// Returns the kinds of Kubernetes that the objects have, as in `deployment/web`.
+    fn workload_kinds(&self) -> Vec<&str> {
         let prefixes = self.object.iter().filter_map(|word| Some(word.split_once('/')?.0));
-        self.object.first().map(String::as_str).into_iter().chain(prefixes).any(Kind::is_of_kubernetes)
+        let kinds = self.object.first().map(String::as_str).into_iter().chain(prefixes);
+        kinds.filter(|word| Kind::is_of_kubernetes(word)).collect()
     }
 
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
@@ -85,8 +86,9 @@ impl DeleteArgs {
             targets.push((parse_arg(&app.metadata.namespace)?, parse_arg(&app.metadata.name)?));
         }
         let client = self.bypass.client(session)?;
-        if self.names_workloads() {
-            targets.iter().try_for_each(|(namespace, name)| ensure_one_service(&client, namespace, name))?;
+        let kinds = self.workload_kinds();
+        for (namespace, name) in targets.iter().filter(|_| !kinds.is_empty()) {
+            ensure_is_workload(&client, namespace, name, &kinds)?;
         }
         let names: Vec<String> = targets.iter().map(|(_, name)| format!("app/{name}")).collect();
         // A closed output must not leave the file half deleted.
@@ -109,19 +111,23 @@ impl DeleteArgs {
     }
 }
 
-/// Refuses to delete a whole application for a user who has named only one of its workloads.
-fn ensure_one_service(client: &Client, namespace: &Namespace, name: &AppName) -> Result<(), Failure> {
+/// Refuses to delete an application for a user who has named only one of its workloads, or one of another kind.
+fn ensure_is_workload(
+    client: &Client,
+    namespace: &Namespace,
+    name: &AppName,
+    kinds: &[&str],
+) -> Result<(), Failure> {
     let filter = Filter { namespace: Some(namespace.clone()), app: Some(name.clone()), ..Filter::default() };
-    match client.list::<AppView>("apps", &filter)?.items.first() {
-        Some(app) if app.services.len() > 1 => {
-            let message = format!(
-                "app/{name} has {} services, not one workload; nothing was deleted",
-                app.services.len()
-            );
-            Err(Failure::usage(message).next(format!(
-                "delete them all with `codeco delete app/{name}`, or remove one with `codeco edit app/{name}`"
-            )))
-        }
-        _ => Ok(()),
-    }
+    let Some(app) = client.list::<AppView>("apps", &filter)?.items.pop() else { return Ok(()) };
+    let mismatch = match app.services.as_slice() {
+        [only] => match kinds.iter().find(|kind| Kind::is_of_jobs(kind) != only.job.is_some()) {
+            Some(kind) => format!("is not a {kind}"),
+            None => return Ok(()),
+        },
+        services => format!("has {} services, not one workload", services.len()),
+    };
+    Err(Failure::usage(format!("app/{name} {mismatch}; nothing was deleted")).next(format!(
+        "delete all of it with `codeco delete app/{name}`, or remove a service with `codeco edit app/{name}`"
+    )))
 }

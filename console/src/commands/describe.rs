@@ -116,7 +116,7 @@ impl Describer {
     /// Renders the live use of an application's services, and what is learned about each.
     fn usage(&self, filter: &Filter) -> String {
         let live = self.list_if_offered::<ServiceUsageView>(filter);
-        let mut text = self.section("Use", &live.items) + &warning_lines(&live.warnings);
+        let mut text = self.section("Usage", &live.items) + &warning_lines(&live.warnings);
         let learned = self.list_if_offered::<RecommendationView>(filter);
         text.push_str("\nLearned:\n");
         for view in &learned.items {
@@ -470,7 +470,7 @@ fn cluster_fields(cluster: &ClusterView) -> Fields {
         .maybe("Lead", cluster.lead.as_ref())
         .with("Term", cluster.term)
         .maybe(
-            "Electorate",
+            "Voters",
             cluster.electorate.as_ref().map(|e| format!("{}, version {}", voters(e), e.version)).as_ref(),
         )
         .with("Nodes", format!("{}/{} ready", cluster.nodes_ready, cluster.nodes))

@@ -166,7 +166,7 @@ impl DrainArgs {
         }
         if let Some(succession) = succession {
             if prints_progress {
-                writeln!(session.stdout, "{target} hands over the lead")?;
+                writeln!(session.stdout, "{target} hands over leadership")?;
                 session.stdout.flush()?;
             }
             let time_left = Duration::from_secs(self.timeout).saturating_sub(began.elapsed());

@@ -11,9 +11,9 @@ use crate::session::{Output, Session};
 /// Subcommands of `electorate`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ElectorateCommand {
-    /// Make one node the only voter of a cluster that has permanently lost the majority of its voters.
+    /// Make one node the only voter of a cluster that has permanently lost its quorum.
     ///
-    /// Dangerous: if the other voters are only disconnected, the cluster has two leads until they learn of
+    /// Dangerous: if the other voters are only disconnected, the cluster has two leaders until they learn of
     /// the change, and a replica can run twice.
     Replace(ReplaceArgs),
 }

@@ -90,7 +90,7 @@ impl Fate {
             Self::Blocked => "will keep running there and block the drain, because no other node fits",
             Self::EndsItsRun => "will stay until the job's run ends",
             Self::HeldByData => "will keep running there and hold up the drain, because of data",
-            Self::Unknown => "cannot be judged without the application's home",
+            Self::Unknown => "cannot be predicted without the application's home",
         }
     }
 }

@@ -10,7 +10,7 @@ use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
     ActorView, AppView, CertView, ClassDocument, ClusterView, DecisionView, EventView, LinkView, List,
     ModelView, NAMESPACE_DEFAULT, NodeUsageView, NodeView, ReplicaUsageView, ReplicaView, RunView,
-    ScalerView, Selector, ServiceEndpointView, ServiceUsageView, SourceView, TrafficView,
+    ScalerView, Selector, ServiceEndpointView, ServiceUsageView, ServiceView, SourceView, TrafficView,
 };
 
 use super::changes::ChangeList;
@@ -443,8 +443,15 @@ impl GetArgs {
         } else {
             client.select(R::PATH, filter, &question)?
         };
-        if let Some(selector) = self.selector.as_deref().filter(|_| R::PATH != NodeView::PATH) {
-            let selected = selected_names(client, filter, &parse_arg(selector)?)?;
+        let selector = self.selector.as_deref().filter(|_| R::PATH != NodeView::PATH);
+        let selector: Option<Selector> = selector.map(parse_arg).transpose()?;
+        let only_jobs =
+            self.object.first().and_then(|word| word.split('/').next()).is_some_and(Kind::is_of_jobs);
+        if selector.is_some() || only_jobs {
+            let selected = selected_names(client, filter, |app, service| {
+                let label = |key: &str| service.labels.get(key).or(app.labels.get(key)).map(String::as_str);
+                selector.as_ref().is_none_or(|it| it.matches(label)) && (!only_jobs || service.job.is_some())
+            })?;
             list.items.retain(|row| row.workload().is_some_and(|key| selected.contains(&key)));
         }
         // The rows of a query belong to the items at their positions.
@@ -519,18 +526,17 @@ impl GetArgs {
     }
 }
 
-/// Returns the services whose pod labels, together with those of their application, match `selector`, and the
-/// applications that have such a service.
+/// Returns the services that are selected, and the applications that have such a service.
 fn selected_names(
     client: &Client,
     filter: &Filter,
-    selector: &Selector,
+    is_selected: impl Fn(&AppView, &ServiceView) -> bool,
 ) -> Result<BTreeSet<Workload>, Failure> {
     let scope = Filter { namespace: filter.namespace.clone(), app: filter.app.clone(), ..Filter::default() };
     let mut selected = BTreeSet::new();
     for app in client.list_in_pages::<AppView>(AppView::PATH, &scope)?.items {
         for service in &app.services {
-            if selector.matches(|key| service.labels.get(key).or(app.labels.get(key)).map(String::as_str)) {
+            if is_selected(&app, service) {
                 selected.insert((app.namespace.clone(), app.name.clone(), Some(service.name.clone())));
                 selected.insert((app.namespace.clone(), app.name.clone(), None));
             }
@@ -569,7 +575,9 @@ fn ensure_app_exists(client: &Client, filter: &Filter) -> Result<(), Failure> {
         Filter { namespace: filter.namespace.clone(), app: Some(name.clone()), ..Filter::default() };
     let apps = client.list::<AppView>(AppView::PATH, &by_name)?;
     if apps.items.is_empty() && apps.warnings.is_empty() {
-        return Err(Failure::not_found(format!("app/{name}")).next("codeco get apps -A"));
+        return Err(
+            Failure::not_found(format!("app/{name}")).next("check the name and -n with `codeco get apps -A`")
+        );
     }
     Ok(())
 }
@@ -580,7 +588,9 @@ fn manifests(session: &mut Session<'_>, name: Option<&str>, filter: Filter) -> R
     let list = session.client()?.list_in_pages::<serde_json::Value>("manifests", &filter)?;
     session.warn(&list.warnings)?;
     if let (Some(name), true) = (name, list.items.is_empty()) {
-        return Err(Failure::not_found(format!("app/{name}")).next("codeco get apps -A"));
+        return Err(
+            Failure::not_found(format!("app/{name}")).next("check the name and -n with `codeco get apps -A`")
+        );
     }
     let texts = list.items.iter().map(to_yaml).collect::<Result<Vec<_>, _>>()?;
     Ok(session.stdout.write_all(texts.join("---\n").as_bytes())?)

@@ -243,8 +243,8 @@ fn nothing_found(name: &AppName, versions: &[RevisionView], to: Option<u64>) -> 
             format!("after a restart, the oldest version is listed under its last generation only; {kept}"),
         ),
         None => Failure::not_found(format!("an earlier version of app/{name}")).next(format!(
-            "nothing was changed: without --to, a rollback passes over versions that were rolled back \
-             automatically, or differ only in their replicas, min or max; {kept}"
+            "nothing was changed; apply a corrected manifest, or choose a generation with --to. Without it, a rollback \
+             skips versions that were rolled back automatically or only scaled; {kept}"
         )),
     }
 }

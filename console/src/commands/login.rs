@@ -19,7 +19,7 @@ pub(crate) struct LoginArgs {
     /// URL of the hub [default: that of the current context].
     #[arg(long, value_name = "https://HOST:PORT", requires = "ca")]
     server: Option<String>,
-    /// File with the certificate of the fleet's authority, which is no secret.
+    /// File with the fleet's CA certificate, which is not secret.
     #[arg(long, value_name = "FILE", requires = "server")]
     ca: Option<PathBuf>,
     /// File with an ID token that you already have, as in a pipeline, or - for standard input.

@@ -40,7 +40,7 @@ pub(crate) struct LogsArgs {
     /// Maximum number of bytes to show from the end of the log. For lines, use --lines.
     #[arg(long, value_name = "BYTES")]
     tail: Option<u32>,
-    /// Show all that the node keeps.
+    /// Show the whole log that the node keeps.
     #[arg(long, conflicts_with_all = ["lines", "tail", "since"])]
     whole: bool,
     /// Show all output newer than this, such as 30s, 10m or 2h.
@@ -52,7 +52,7 @@ pub(crate) struct LogsArgs {
     /// Ask this node, on which the replica has run earlier.
     #[arg(long, value_name = "CLUSTER/NODE", conflicts_with_all = ["all", "follow"])]
     node: Option<String>,
-    /// Put its time before each line.
+    /// Begin each line with its timestamp.
     #[arg(long)]
     timestamps: bool,
     /// Stream the log, even when the replica moves, until Ctrl-C, the end of a job without a schedule, or the deletion of the application.

@@ -208,8 +208,9 @@ pub(super) fn request_body(app: &CodecoApp, objects: &[GivenObject]) -> Result<S
 /// Corrects the advice of a member that takes an object for a faulty application. Only earlier versions do.
 pub(super) fn explain_refused_objects(refusal: Failure) -> Failure {
     if refusal.body.details.iter().any(|error| error.document > 1 && error.field == "kind") {
-        return refusal
-            .next("objects travel since 0.3.0: upgrade the member that was asked, or leave them out");
+        return refusal.next(
+            "objects are propagated only since 0.3.0: upgrade the member that was asked, or leave them out",
+        );
     }
     refusal
 }
@@ -267,7 +268,9 @@ impl FileArgs {
         files.sort();
         if files.is_empty() {
             let message = format!("{name} holds no .yaml, .yml or .json file");
-            return Err(Failure::new(ExitClass::NotFound, codes::NOT_FOUND, message).about(name));
+            return Err(Failure::new(ExitClass::NotFound, codes::NOT_FOUND, message)
+                .about(name)
+                .next("subdirectories are read only with -R"));
         }
         Ok(files)
     }

@@ -104,7 +104,8 @@ pub(crate) enum Command {
     Convert(convert::ConvertArgs),
     /// Change the number of replicas of a service, or its autoscaling limits.
     Scale(scale::ScaleArgs),
-    /// Restart the replicas of an application one at a time, or an actor of a member. A job stops its run, and begins anew.
+    /// Restart the replicas of an application one at a time, or an actor of a member. A job's current run is stopped,
+    /// and a new one starts.
     Restart(restart::RestartArgs),
     /// Run the jobs of an application once more, after any run that is under way. Other services are not touched.
     Run(run::RunArgs),
@@ -179,7 +180,7 @@ pub(crate) enum Command {
     Privacy(privacy::PrivacyArgs),
     /// Show who changed what and who was refused.
     Audit(audit::AuditArgs),
-    /// Shut a stolen site out of the fleet.
+    /// Revoke a stolen site's access to the fleet.
     #[command(subcommand)]
     Site(site::SiteCommand),
     /// Replace the voters of a cluster that has permanently lost its quorum.

@@ -15,7 +15,7 @@ use crate::session::{Output, Session};
 /// The member whose models are meant.
 #[derive(Debug, Args)]
 pub(crate) struct PlaceArg {
-    /// The cluster whose lead is meant [default: the hub, or the cluster of the node that answers].
+    /// Use the models of this cluster's leader [default: the hub, or the cluster of the node that answers].
     #[arg(long)]
     cluster: Option<String>,
 }
@@ -44,7 +44,7 @@ pub(crate) enum ModelsCommand {
     },
     /// Make the weights of a version active at once, under a new version.
     ///
-    /// The trial is skipped. A gate still weighs the model by its errors, and rolls it back if it fails.
+    /// The trial is skipped. The ensemble still weights the model by its errors, and rolls it back if it fails.
     Promote {
         /// The version, as `codeco models show` lists it.
         version: u64,

@@ -102,7 +102,7 @@ fn leave(
 }
 
 /// Retries `forget` for up to `wait`. A node cannot be forgotten until its process has exited, its lease has
-/// been waited out and, if it was the lead, a new lead has been elected.
+/// been waited out and, if it was the leader, a new leader has been elected.
 fn forget_with_retry(
     client: &Client,
     cluster: &ClusterName,

@@ -170,7 +170,7 @@ fn check_together(session: &mut Session<'_>, client: &Client, apps: &[&CodecoApp
         Err(refusal) if refusal.body.code == codes::RESIDENCY_CONFLICT.as_str() => Err(refusal),
         Err(failure) => {
             let why = failure.body.message;
-            session.warn(&[format!("the residency of the applications together is not judged: {why}")])
+            session.warn(&[format!("the residency of the applications together is not checked: {why}")])
         }
     }
 }

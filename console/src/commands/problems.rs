@@ -26,7 +26,11 @@ fn last_log_line(client: &Client, app: &AppView, problem: &Problem) -> Option<St
     let log = client.logs(&replica, None, LogTail::Lines(TAIL_LINES), None).ok()?;
     let log = String::from_utf8_lossy(&log);
     let line = log.lines().map(str::trim).rfind(|line| !line.is_empty())?;
-    Some(format!("{:.LINE_CHARS_MAX$}", clean(line)))
+    // A node also logs its own reason for a failed start.
+    let reason = line.strip_prefix("codeco:").map(str::trim);
+    let is_repeated =
+        reason.zip(problem.detail.as_ref()).is_some_and(|(reason, detail)| detail.ends_with(reason));
+    (!is_repeated).then(|| format!("{:.LINE_CHARS_MAX$}", clean(line)))
 }
 
 /// Renders the problems of an application with their next steps; empty if it has none.
@@ -56,6 +60,18 @@ fn with_log_line(client: &Client, app: &AppView, problem: &Problem) -> String {
 pub(super) fn failure_of(client: &Client, app: &AppView, problem: &Problem) -> Failure {
     let failure = Failure::new(ExitClass::Error, codes::APP_NOT_READY, with_log_line(client, app, problem));
     failure.next(problem.next.clone().unwrap_or_default())
+}
+
+/// Adds the last log line and the next step of the application's worst problem to the error of a wait.
+pub(super) fn with_worst_problem(client: &Client, app: &AppView, mut failure: Failure) -> Failure {
+    let Some(problem) = app.problems.first() else { return failure };
+    if let Some(line) = last_log_line(client, app, problem) {
+        failure.body.message = format!("{}; its last log line is \"{line}\"", failure.body.message);
+    }
+    match problem.next.as_ref().zip(problem.command.as_ref()) {
+        Some((next, command)) => failure.next(format!("{next}. Start with `{command}`")),
+        None => failure,
+    }
 }
 
 /// Adds the last log line to the first entries that are about a crash of one application.

@@ -52,7 +52,7 @@ fn warnings(client: &Client, given: &[ResolvedApp]) -> Result<Vec<String>, Failu
                 Target::Unknown(why) => Some(why.clone()),
             };
             let warning =
-                |why| format!("channel {} of app/{} leads nowhere now: {why}", channel.name, app.name);
+                |why| format!("channel {} of app/{} has no receiver now: {why}", channel.name, app.name);
             warnings.extend(lack.map(warning));
         }
     }

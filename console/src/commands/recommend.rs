@@ -74,7 +74,8 @@ impl RecommendArgs {
         let list = client.list_in_pages::<RecommendationView>(RecommendationView::PATH, &filter)?;
         session.warn(&list.warnings)?;
         if let Some(name) = name.filter(|_| list.items.is_empty()) {
-            return Err(Failure::not_found(format!("app/{name}")).next("codeco get apps -A"));
+            return Err(Failure::not_found(format!("app/{name}"))
+                .next("check the name and -n with `codeco get apps -A`"));
         }
         match self.output {
             Format::Patch => print_patch(session, &client, &list.items),
@@ -144,8 +145,9 @@ fn print_patch(
         let filter =
             Filter { namespace: Some(namespace.clone()), app: Some(name.clone()), ..Filter::default() };
         let manifests = client.list::<Value>("manifests", &filter)?.items;
-        let manifest =
-            manifests.first().ok_or_else(|| Failure::not_found(&object).next("codeco get apps -A"))?;
+        let manifest = manifests.first().ok_or_else(|| {
+            Failure::not_found(&object).next("check the name and -n with `codeco get apps -A`")
+        })?;
         for mut app in load_manifests(&object, &manifest.to_string()).map_err(Failure::manifests)? {
             for view in views.iter().filter(|view| view.namespace == *namespace && view.app == *name) {
                 set_requests(&mut app, view);

@@ -29,7 +29,7 @@ const WAIT_SECONDS_DEFAULT: u64 = 600;
 /// Subcommands of `rollout`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RolloutCommand {
-    /// Show the progress of a rollout. Exits with code 1 if it has stopped or was rolled back automatically.
+    /// Show the progress of a rollout. Exits with code 1 if it has failed or was rolled back automatically.
     Status(StatusArgs),
     /// List the revisions of an application, like `codeco history`.
     History(HistoryArgs),
@@ -79,7 +79,7 @@ impl StatusArgs {
             session.warn(&apps.warnings)?;
             let app = super::exactly_one(apps.items, Kind::App, name.as_str())?;
             match &app.home {
-                Some(home) => Err(away_from_home(&app, home, &apps.warnings)),
+                Some(home) => verdict(&client, &app).and(Err(away_from_home(&app, home, &apps.warnings))),
                 None => Ok(app),
             }
         };
@@ -106,7 +106,7 @@ fn verdict(client: &Client, app: &AppView) -> Result<(), Failure> {
     let is_failure = |problem: &&Problem| {
         matches!(problem.reason, StatusReason::RolloutStopped | StatusReason::RolledBack)
     };
-    match app.problems.iter().find(is_failure) {
+    match app.problems.iter().find(is_failure).or(app.failed_job()) {
         Some(problem) => Err(failure_of(client, app, problem)),
         // A hub of 0.3.0 reports no problems.
         None if app.rollouts.iter().any(|rollout| rollout.phase == RolloutPhase::Stopped) => {

@@ -18,7 +18,7 @@ pub(crate) enum RulesCommand {
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Replace the rules. Replicas that break them run on, but take no change.
+    /// Replace the rules. Replicas that violate them keep running, but cannot be updated.
     Apply {
         /// File with the rules, or - for standard input.
         #[arg(short, long, value_name = "FILE")]
@@ -30,7 +30,7 @@ pub(crate) enum RulesCommand {
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Remove the rules, and with them every wall that they set.
+    /// Remove the rules, and with them all isolation between namespaces.
     Delete,
 }
 

@@ -82,7 +82,8 @@ pub(super) fn stored(
         Err(failure) if failure.body.code == codes::APP_NOT_FOUND.as_str() => None,
         answer => answer?.items.pop(),
     };
-    let present = present.ok_or_else(|| Failure::not_found(&object).next("codeco get apps -A"))?;
+    let present = present
+        .ok_or_else(|| Failure::not_found(&object).next("check the name and -n with `codeco get apps -A`"))?;
     let apps = load_manifests(&object, &present.manifest.to_string()).map_err(Failure::manifests)?;
     Ok((apps, present.generation))
 }

@@ -321,7 +321,7 @@ impl SimulateArgs {
         let fleet = &scenario.fleet;
         writeln!(
             session.stdout,
-            "{}, {} of {}; {}, no promise broken; digest {:016x}",
+            "{}, {} of {}; {}, no invariant violated; digest {:016x}",
             counted(fleet.hubs, "hub"),
             counted(fleet.clusters, "cluster"),
             counted(fleet.nodes, "node"),
@@ -345,7 +345,7 @@ impl SimulateArgs {
         )?;
         writeln!(
             session.stdout,
-            "replicas of lost nodes placed anew by one lead within a second: at most {}",
+            "replicas of lost nodes rescheduled by one leader within a second: at most {}",
             batch.peak_moves_per_second
         )?;
         writeln!(

@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Subcommands of `site`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SiteCommand {
-    /// Shut a stolen cluster out for good. Without --yes, only print what would be done.
+    /// Permanently revoke a stolen cluster. Without --yes, only print what would be done.
     ///
     /// Its members and join tokens are revoked, its replicas start elsewhere, and the applications whose home
     /// it is are deleted in all clusters. Replicas at the site itself cannot be stopped, so a `fence` replica
@@ -33,7 +33,7 @@ pub(crate) enum SiteCommand {
     Lost {
         /// Name of the cluster.
         cluster: String,
-        /// Do it.
+        /// Carry it out, instead of printing what would be done.
         #[arg(long)]
         yes: bool,
         /// Make the hub the home of the site's applications, and keep them running.

@@ -49,7 +49,7 @@ impl Succession {
             }
             if Instant::now() >= deadline {
                 return Ok(Some(format!(
-                    "no other node of {} has taken over as its lead yet; \
+                    "no other node of {} has taken over as its leader yet; \
                      see `codeco get clusters -o wide` before you switch {} off",
                     self.cluster, self.node
                 )));

@@ -36,7 +36,7 @@ pub(crate) enum TokenCommand {
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
     },
-    /// Revoke a token. Agents refuse an API token once they have heard from the hub.
+    /// Revoke a token. Agents refuse an API token once the hub has told them.
     Revoke {
         /// Name of an API token, or id of a join token, as `token list` shows it.
         name: String,
@@ -50,8 +50,8 @@ pub(crate) struct CreateArgs {
     /// Create a join token for a node of this cluster.
     #[arg(long)]
     cluster: Option<ClusterName>,
-    /// With --cluster: the first node that joins with the token founds the cluster's electorate and becomes
-    /// its first lead. Use this only once per cluster: two founders would each follow their own lead.
+    /// With --cluster: the first node that joins with the token becomes the cluster's first voter and leader. Use
+    /// this only once per cluster: two founders would each follow their own leader.
     #[arg(long, requires = "cluster")]
     founds: bool,
     /// With --cluster: number of nodes that can join with the token.
@@ -63,7 +63,7 @@ pub(crate) struct CreateArgs {
     /// Create an API token with this role: viewer, operator or admin.
     #[arg(long, value_name = "ROLE", requires = "name")]
     api: Option<ApiRole>,
-    /// Name of the API token's owner. It stands in the audit trail.
+    /// Name of the API token's owner. It appears in the audit trail.
     #[arg(long, requires = "api")]
     name: Option<String>,
     /// With --api: confine the token to these namespaces [default: the whole fleet].
@@ -73,8 +73,7 @@ pub(crate) struct CreateArgs {
     /// privileged].
     #[arg(long, conflicts_with_all = ["cluster", "hub"], value_enum, value_name = "LEVEL")]
     pod_security: Option<PodSecurity>,
-    /// Lifetime of the token, such as 90s, 30m, 1h or 2d [default: 1h for a join token; an API token does not
-    /// end].
+    /// Lifetime of the token, such as 90s, 30m, 1h or 2d [default: 1h for a join token; an API token does not expire].
     #[arg(long, value_parser = seconds)]
     ttl: Option<u64>,
     /// Output format.
@@ -175,7 +174,7 @@ impl CreateArgs {
         let until = rfc3339(WallTime(token.expires_at));
         writeln!(session.stderr, "Works {validity}, until {until}; hubs: {}", token.hubs.join(", "))?;
         if self.founds {
-            writeln!(session.stderr, "The first node that uses it founds the electorate of that cluster")?;
+            writeln!(session.stderr, "The first node that uses it becomes the first voter of that cluster")?;
         }
         Ok(())
     }

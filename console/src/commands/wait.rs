@@ -18,7 +18,7 @@ pub(crate) struct WaitForArgs {
     /// Application or replica: app/NAME or replica/APP/SERVICE-INDEX.
     #[arg(num_args = 1..=2, required = true, value_name = "KIND/NAME")]
     object: Vec<String>,
-    /// State to wait for: delete, or condition=NAME with Ready, Available, Healthy, Complete, or a condition that
+    /// State to wait for: delete, or condition=NAME with Ready, Available, Healthy, Complete, Failed, or a condition that
     /// `codeco describe` lists.
     #[arg(long = "for", value_parser = parse_goal, value_name = "STATE")]
     goal: Goal,
@@ -36,7 +36,10 @@ enum Goal {
     Ready,
     /// Also, every job without a schedule has succeeded.
     Complete,
+    /// Every replica has a ready copy, of any version.
+    Available,
     Healthy,
+    Failed,
     Condition(String, ConditionStatus),
 }
 
@@ -50,7 +53,9 @@ fn parse_goal(text: &str) -> Result<Goal, String> {
         _ => return Err("expected delete or condition=NAME, such as condition=Ready".to_owned()),
     };
     Ok(match (name, status) {
-        ("ready" | "available", ConditionStatus::True) => Goal::Ready,
+        ("ready", ConditionStatus::True) => Goal::Ready,
+        ("available", ConditionStatus::True) => Goal::Available,
+        ("failed", ConditionStatus::True) => Goal::Failed,
         ("complete", ConditionStatus::True) => Goal::Complete,
         ("healthy", ConditionStatus::True) => Goal::Healthy,
         _ => Goal::Condition(name.to_owned(), status),
@@ -60,10 +65,18 @@ fn parse_goal(text: &str) -> Result<Goal, String> {
 impl Goal {
     fn state_of(&self, app: &AppView, replicas: &[ReplicaView]) -> State {
         match self {
+            Self::Ready | Self::Available if app.failed_job().is_some() => {
+                State::Stuck("has a failed job".to_owned())
+            }
             Self::Ready => readiness(app, replicas, app.generation, &[]),
+            Self::Available => match app.ready_of_wanted() {
+                (ready, wanted) if ready >= wanted && app.observed_generation > 0 => State::Done,
+                _ => Self::Ready.state_of(app, replicas),
+            },
+            Self::Failed if app.health == Some(AppHealth::Failed) => State::Done,
             Self::Complete => readiness(app, replicas, app.generation, &[JobKind::Once]),
             Self::Healthy if app.health == Some(AppHealth::Well) => State::Done,
-            Self::Healthy | Self::Deleted => State::Pending(format!("is {}", app.status())),
+            Self::Healthy | Self::Failed | Self::Deleted => State::Pending(format!("is {}", app.status())),
             Self::Condition(name, status) => {
                 match app.conditions.iter().find(|it| it.kind.eq_ignore_ascii_case(name)) {
                     Some(found) if found.status == *status => State::Done,
@@ -89,7 +102,12 @@ impl WaitForArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let client = session.client()?;
         let waiter = Waiter::for_seconds(&client, self.timeout);
-        if let Ok((Kind::Replica, Some(_))) = object::parse(&self.object) {
+        let kind = object::parse(&self.object).ok().and_then(|(kind, name)| name.map(|_| kind));
+        if kind == Some(Kind::Node) {
+            return Err(Failure::usage("only applications and replicas can be awaited")
+                .next("follow nodes with `codeco get nodes --watch`"));
+        }
+        if kind == Some(Kind::Replica) {
             if self.goal != Goal::Ready {
                 return Err(Failure::usage("a replica can only be awaited with --for=condition=Ready")
                     .next("wait for its application: `codeco wait app/NAME`"));

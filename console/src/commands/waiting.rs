@@ -156,17 +156,19 @@ impl<'a> Waiter<'a> {
             Ok::<_, Failure>((state, progress))
         };
         let hint = format!("`codeco describe app/{name} -n {namespace}` shows its replicas and events");
+        let fail = |class, code, message: String| {
+            let failure = Failure::new(class, code, message).next(&hint);
+            match self.client.list::<AppView>("apps", &filter).ok().and_then(|mut list| list.items.pop()) {
+                Some(app) => super::problems::with_worst_problem(self.client, &app, failure),
+                None => failure,
+            }
+        };
         let mut last_reported = String::new();
         loop {
             let (why, progress) = match poll() {
                 Ok((State::Done, _)) => return Ok(()),
                 Ok((State::Stuck(why), _)) => {
-                    return Err(Failure::new(
-                        ExitClass::Error,
-                        codes::APP_NOT_READY,
-                        format!("app/{name} {why}"),
-                    )
-                    .next(hint));
+                    return Err(fail(ExitClass::Error, codes::APP_NOT_READY, format!("app/{name} {why}")));
                 }
                 Ok((State::Pending(why), progress)) => (why, progress),
                 Err(failure) if matches!(failure.class, ExitClass::Unreachable | ExitClass::Timeout) => {
@@ -177,7 +179,7 @@ impl<'a> Waiter<'a> {
             if self.began.elapsed() >= self.timeout {
                 let why = with_progress(&why, progress.as_deref());
                 let message = format!("after {} s app/{name} {why}", self.timeout.as_secs());
-                return Err(Failure::new(ExitClass::Timeout, codes::TIMEOUT, message).next(hint));
+                return Err(fail(ExitClass::Timeout, codes::TIMEOUT, message));
             }
             if without_ages(&why) != without_ages(&last_reported) {
                 writeln!(session.stderr, "app/{name} {}", clean(&why))?;

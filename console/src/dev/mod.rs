@@ -72,7 +72,7 @@ pub(crate) struct DevCommand {
     /// Number of edge clusters [default: 2, or 3 with --kubernetes].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=250))]
     clusters: Option<u32>,
-    /// Number of nodes per cluster. At least three are needed to elect a new lead.
+    /// Number of nodes per cluster. At least three are needed to elect a new leader.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     nodes: u32,
     /// Runtime that runs the replicas.
@@ -95,7 +95,7 @@ pub(crate) struct DevCommand {
     #[arg(long)]
     kubernetes: bool,
     /// Show learning at work: three simulated nodes with an example of their own, on which a week takes 42 s.
-    /// Each run starts anew, in the folder time-lapse of the state directory.
+    /// Each run starts afresh, in the folder time-lapse of the state directory.
     #[arg(long, conflicts_with_all = ["kubernetes", "kubeconfig", "clusters", "nodes", "runtime"])]
     time_lapse: bool,
     /// Instead of starting a fleet, show how CODECO would place the pods of this existing cluster, compared
@@ -502,7 +502,7 @@ fn print_hints(
     writeln!(session.stdout, "  {codeco} explain app/{app}   # why it runs there")?;
     if let Some((name, pid)) = victim {
         let effect =
-            if is_lead(&name) { "a lead, and see its work recover" } else { "and see its work move" };
+            if is_lead(&name) { "a leader, and see its work recover" } else { "and see its work move" };
         writeln!(session.stdout, "  kill -9 {pid}   # crash {name}, {effect}")?;
     }
     if let Some(kubernetes) = kubernetes {

@@ -58,7 +58,7 @@ pub(super) fn print_guide(codeco: &str, session: &mut Session<'_>) -> Result<(),
         "
 time-lapse: a day takes {day_s} s, and a week {week_s} s. Watch the table below:
   1. web and db share a node, and both are busy in the afternoon. Within days, one of them moves.
-  2. Each worker asks for 1500m and mostly sleeps, so two find no room. Once a week has shown that, all run.
+  2. Each worker asks for 1500m and mostly sleeps, so two do not fit. Once a week has shown that, all run.
 
 try, in another terminal:
   {codeco} get usage                  # what each replica uses now, beside its request
@@ -108,7 +108,7 @@ impl Narrator {
                 continue;
             }
             let change = match self.nodes.insert(name.clone(), Some(node.clone())) {
-                Some(None) => format!("has found room on {node}"),
+                Some(None) => format!("now fits on {node}"),
                 Some(Some(earlier)) if earlier != node => format!("has moved from {earlier} to {node}"),
                 _ => continue,
             };

@@ -60,7 +60,7 @@ struct TargetArgs {
     /// Namespace to install in. It is created if it does not exist.
     #[arg(short = 'n', long, default_value = "codeco")]
     namespace: codeco_protocol::ids::Namespace,
-    /// Kind of the cluster.
+    /// Kubernetes distribution of the cluster.
     #[arg(long, value_enum)]
     preset: Option<Preset>,
     /// Container image, including its tag [default: codeco-hub or codeco-agent of this version].
@@ -227,7 +227,7 @@ pub(crate) struct JoinArgs {
     nodes: Option<u32>,
 }
 
-/// Lifetime of a cluster's first join token: one day. Later nodes use the standing token that its lead keeps.
+/// Lifetime of a cluster's first join token: one day. Later nodes use the standing token that its leader keeps.
 const TOKEN_SECONDS: u64 = 24 * 3_600;
 
 impl InstallCommand {

@@ -39,7 +39,7 @@ pub(crate) struct OcmArgs {
     /// Container image of the agents, including its tag [default: codeco-agent of this version].
     #[arg(long, value_name = "IMAGE")]
     agent_image: Option<String>,
-    /// Kind of the managed clusters.
+    /// Kubernetes distribution of the managed clusters.
     #[arg(long, value_enum, value_name = "PRESET")]
     agent_preset: Option<Preset>,
     #[command(flatten)]

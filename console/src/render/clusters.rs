@@ -10,7 +10,7 @@ use super::{Cell, Column, Row, Tone};
 pub(crate) fn voters(electorate: &ElectorateView) -> String {
     let voters = electorate.voters.iter().map(|voter| {
         let role = if voter.witness { " (witness)" } else { "" };
-        let state = if voter.answers { "" } else { " (silent)" };
+        let state = if voter.answers { "" } else { " (unreachable)" };
         let cordon = if voter.cordoned { " (cordoned)" } else { "" };
         format!("{}{role}{state}{cordon}", voter.node)
     });

@@ -52,8 +52,8 @@ fn change_of_object(difference: &Difference) -> Option<(char, String)> {
     let object = difference.travelling_object()?;
     Some(match (&difference.from, &difference.to) {
         (Some(_), Some(_)) => ('~', format!("{object}: content changed")),
-        (Some(_), None) => ('-', format!("{object}: travels no longer")),
-        (None, _) => ('+', format!("{object}: begins to travel")),
+        (Some(_), None) => ('-', format!("{object}: no longer propagated")),
+        (None, _) => ('+', format!("{object}: now propagated")),
     })
 }
 

@@ -84,7 +84,7 @@ pub(crate) fn details(version: &ModelVersionView, now: WallTime) -> String {
     let losses: Vec<String> =
         card.losses.iter().map(|it| format!("{} {}", it.name, score(it.loss))).collect();
     let unsigned = if is_built_in(card) {
-        "it is part of the program, and needs no signature"
+        "it is built into the binary, and needs no signature"
     } else {
         "nobody whom the fleet trusts"
     };

@@ -83,8 +83,8 @@ fn counts(replicas: &[ReplicaView]) -> String {
         _ => format!(", {count} {many}"),
     };
     let mut text = match wanted {
-        0 => "no copy is ready now".to_owned(),
-        _ => format!("{ready} of {wanted} copies are ready now"),
+        0 => "no replica is ready now".to_owned(),
+        _ => format!("{ready} of {wanted} replicas are ready now"),
     };
     text += &clause(finished, "has finished", "have finished");
     text += &clause(scheduled, "waits for its next run", "wait for their next run");
@@ -150,10 +150,10 @@ mod tests {
         for ready in [1, 0] {
             app.replicas_ready = ready;
             replicas[0].ready = ready == 1;
-            assert_eq!(counts(&replicas), format!("{ready} of 1 copies are ready now, 1 has finished"));
+            assert_eq!(counts(&replicas), format!("{ready} of 1 replicas are ready now, 1 has finished"));
             assert_eq!(app.cells(fleet::NOW)[3].text, format!("{ready}/1"));
         }
         replicas[0].scaling_up = true;
-        assert_eq!(counts(&replicas), "no copy is ready now, 1 has finished, 1 starts for the load");
+        assert_eq!(counts(&replicas), "no replica is ready now, 1 has finished, 1 starts for the load");
     }
 }

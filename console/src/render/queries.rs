@@ -54,7 +54,7 @@ pub(crate) fn footer(query: &QueryView) -> String {
         sites.push(format!("and {} more", silent.len() - NAMED_MAX));
     }
     if !sites.is_empty() {
-        footer += &format!("Not heard, and judged as last reported: {}\n", sites.join(", "));
+        footer += &format!("Unreachable, so matched as last reported: {}\n", sites.join(", "));
     }
     footer
 }

@@ -11,7 +11,7 @@ use super::{Cell, Column, Row, Tone};
 /// Returns the result with its exit status or its reason: `Failed (exit 3)`.
 pub(crate) fn result_of(run: &RunView) -> String {
     let cause = run.stop_cause.map(|cause| match cause {
-        StopCause::Ordered => "by its lead",
+        StopCause::Ordered => "by its leader",
         StopCause::Restart => "by restart",
         StopCause::LeaseExpired => "lease expired",
         StopCause::Evicted => "evicted",

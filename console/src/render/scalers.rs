@@ -106,12 +106,12 @@ mod tests {
 
     #[test]
     fn explanation_has_the_number_its_reason_a_problem_and_the_figures() {
-        let problem = Some(ScalingFault::NoRoom.because("no node has room for origin-8"));
+        let problem = Some(ScalingFault::NoRoom.because("no node has capacity for origin-8"));
         let list = List::new("Scaler", vec![ScalerView { problem, ..crate::tests::fleet::scaler() }]);
         let expected = "
 Scaling:
   origin in edge-1: 9 replicas: load rises at this time on weekdays, and a start takes 4 min
-    NoRoom: no node has room for origin-8
+    NoRoom: no node has capacity for origin-8
     4 ready, of 1 to 20; the load by traffic is 61 Mbit/s, and a replica is to have 80 % of 20 Mbit/s
 ";
         assert_eq!(explained(&list), expected);

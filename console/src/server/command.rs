@@ -44,7 +44,7 @@ pub(crate) struct ConsoleCommand {
     /// URL of the hub, for --team [default: that of the current context].
     #[arg(long, env = "CODECO_CONSOLE_SERVER", value_name = "https://HOST:PORT", requires = "ca")]
     server: Option<String>,
-    /// File with the certificate of the fleet's authority, which is no secret. It is read again when it changes.
+    /// File with the fleet's CA certificate, which is not secret. It is read again when it changes.
     #[arg(long, env = "CODECO_CONSOLE_CA", value_name = "FILE", requires = "server")]
     ca: Option<PathBuf>,
     /// Ways in which a team signs in. The device flow also needs `signIn` in the fleet's rules [default: both].

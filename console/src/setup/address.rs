@@ -65,7 +65,7 @@ pub(super) fn check_ports(udp: SocketAddr, tcp: &[SocketAddr], is_running: bool)
         let remedy = match error.kind() {
             io::ErrorKind::AddrInUse if is_running => continue,
             io::ErrorKind::AddrInUse => {
-                "stop the program that has the port, or choose another with --set listen=…, api=… or http=…"
+                "stop the process that has the port, or choose another with --set listen=…, api=… or http=…"
             }
             _ => NAME_IT,
         };

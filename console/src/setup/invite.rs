@@ -46,7 +46,7 @@ impl InviteArgs {
         self.print(&token, session)
     }
 
-    /// Makes a token for a cluster that has had a lead.
+    /// Makes a token for a cluster that has had a leader.
     pub(super) fn token(&self, session: &Session<'_>) -> Result<NewToken, Failure> {
         session.client()?.create_token(&self.request())
     }

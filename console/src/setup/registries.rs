@@ -25,7 +25,7 @@ pub(super) struct RegistryArgs {
     /// Reach this registry over plain HTTP. Can be repeated.
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_host)]
     plain_registry: Vec<String>,
-    /// Trust the authority in this PEM file for a registry. Can be repeated.
+    /// Trust the CA certificate in this PEM file for a registry. Can be repeated.
     #[arg(long, value_name = "HOST:PORT=FILE", value_parser = parse_authority)]
     registry_ca: Vec<Authority>,
 }

@@ -228,11 +228,11 @@ fn explain_why_not_gives_the_reason_a_candidate_lost() {
     let node = run_ok(&fixture, &["explain", "--why-not", "node/edge-1-a", "app/media"]).stdout;
     assert!(
         node.contains("edge-1/edge-1-a lost to edge-1/edge-1-b")
-            && node.contains("- load: 50 % reserved against 20 %"),
+            && node.contains("- load: 50 % reserved, versus 20 %"),
         "{node}"
     );
     let cluster = run_ok(&fixture, &["explain", "app/media", "--why-not", "cluster/edge-2"]).stdout;
-    assert!(cluster.contains("edge-2 was silent"), "{cluster}");
+    assert!(cluster.contains("edge-2 was unreachable"), "{cluster}");
     let chosen = run_ok(&fixture, &["explain", "app/media", "--why-not", "node/edge-1-b"]).stdout;
     assert!(chosen.contains("edge-1-b was chosen"), "{chosen}");
 }

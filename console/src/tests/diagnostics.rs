@@ -235,7 +235,7 @@ fn brake_is_released_by_an_operator_and_shown_beside_the_status_of_its_cluster()
     let output = run_ok(&fixture, &["--context", "operator", "brake", "release", "cluster/edge-1"]);
     assert_eq!(
         output.stdout,
-        "cluster/edge-1: brake released, 4 replicas are placed anew\n\
+        "cluster/edge-1: circuit breaker closed, 4 replicas are rescheduled\n\
          cluster/edge-1 counts as lost: its replicas may start elsewhere by the rules of their applications\n"
     );
     let stdout = run_ok(&fixture, &["brake", "release", "edge-1", "--output", "json"]).stdout;

@@ -27,7 +27,16 @@ fn state(phase: ReplicaPhase, reason: Option<StatusReason>, text: &str) -> (AppV
     app.problems.extend(reason.map(|reason| Problem::new(reason, text.to_owned())));
     text.clone_into(&mut app.conditions[0].message);
     let ready = phase == ReplicaPhase::Running;
-    (app, vec![ReplicaView { phase, ready, message: text.to_owned(), ..fleet::replicas().remove(0) }])
+    (
+        app,
+        vec![ReplicaView {
+            phase,
+            ready,
+            mandate: Some(1),
+            message: text.to_owned(),
+            ..fleet::replicas().remove(0)
+        }],
+    )
 }
 
 #[test]

@@ -31,7 +31,7 @@ use super::fleet::{
 };
 use super::usage;
 
-const CANNOT_MEASURE: &str = "node edge-1/edge-1-a cannot measure: it has no control groups";
+const CANNOT_MEASURE: &str = "node edge-1/edge-1-a cannot measure: it has no cgroups";
 
 #[derive(Default)]
 pub(super) struct FakeFleet {

@@ -67,7 +67,7 @@ fn versions_are_listed_and_one_is_shown_with_its_lineage() {
     let details = fixture.run(&["models", "show", "2"]).stdout;
     assert!(details.contains("Parent:    version 1\n") && !details.contains('\u{1b}'), "{details}");
     let shipped = fixture.run(&["models", "show", "1"]).stdout;
-    assert!(rows[2].contains(" built in") && shipped.contains("part of the program"), "{table}{shipped}");
+    assert!(rows[2].contains(" built in") && shipped.contains("built into the binary"), "{table}{shipped}");
     assert_eq!(fixture.run(&["models", "show", "9"]).class, ExitClass::NotFound);
 }
 

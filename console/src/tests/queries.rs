@@ -40,7 +40,7 @@ fn sources() -> Vec<SourceView> {
             "camera",
             "B2",
             json!({"cluster": "edge-2", "node": "edge-2-a", "nodes": ["edge-2-a"], "state": "Unknown",
-                   "lastState": "Fresh", "message": "node edge-2-a has not been heard for 7 min", "ageMs": 420_000}),
+                   "lastState": "Fresh", "message": "node edge-2-a has been unreachable for 7 min", "ageMs": 420_000}),
         ),
     ]
 }
@@ -110,7 +110,7 @@ fn sources_are_listed_and_described_also_with_their_node() {
     assert_eq!(column, "ATTRIBUTES.LINE\nb [31m\n");
     assert_eq!(fixture.run(&["get", "sources", "press/1"]).class, ExitClass::NotFound);
     let silent = fixture.run(&["describe", "source", "camera/B2"]).stdout;
-    assert!(silent.contains("has not been heard for 7 min") && silent.contains("Last state:"), "{silent}");
+    assert!(silent.contains("has been unreachable for 7 min") && silent.contains("Last state:"), "{silent}");
     let used = fixture.run(&["describe", "source/press/8"]).stdout;
     assert!(used.contains("default/media/origin-0 on edge-1-b"), "{used}");
     let node = fixture.run(&["describe", "node/edge-1-b"]).stdout;

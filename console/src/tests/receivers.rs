@@ -23,7 +23,7 @@ fn sender(to_app: &str, service: &str, port: u16) -> Value {
 fn lacks(fixture: &Fixture, command: &str, text: &str) -> String {
     let stderr = fixture.run_with(&[command, "-f", "-"], text).stderr;
     assert!(!stderr.contains("error") && !stderr.contains("not checked"), "{stderr}");
-    let start = "warning: channel data of app/job leads nowhere now: ";
+    let start = "warning: channel data of app/job has no receiver now: ";
     stderr.lines().filter_map(|line| line.strip_prefix(start)).collect()
 }
 

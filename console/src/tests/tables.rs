@@ -65,7 +65,7 @@ fn explanation_of_a_node_shows_every_part_filter_and_age() {
       action:         Reserve
       chosen:         edge-1-b (score 0.7800)
       runner-up:      edge-1-a (score 1.2600)
-      why:            20 % reserved against 50 % on edge-1-a
+      why:            lower load (20 % reserved; edge-1-a: 50 %)
       reason:         first placement
       token:          1.2.3.4
       policy:         heuristic/1, profile Latency
@@ -95,7 +95,7 @@ fn explanation_of_a_cluster_shows_bids() {
       action:         Offer
       chosen:         edge-1 (score 0.8400)
       runner-up:      edge-2 (score 1.1600)
-      why:            50 % of the delay limit against 90 % in edge-2
+      why:            lower delay (50 % of the delay limit; edge-2: 90 %)
       reason:         first placement
       token:          1.2.3.4
       policy:         heuristic/1, profile Latency
@@ -130,12 +130,12 @@ fn explanation_names_a_candidate_whose_parts_do_not_add_up() {
 #[test]
 fn why_explains_every_outcome() {
     let mut decision = fleet::node_decision();
-    assert_eq!(why(&decision), "20 % reserved against 50 % on edge-1-a");
+    assert_eq!(why(&decision), "lower load (20 % reserved; edge-1-a: 50 %)");
     // Candidate 0 is the runner-up `edge-1-a`, and candidate 1 is the best, `edge-1-b`.
     decision.chosen = Some("edge-1-a".to_owned());
     assert_eq!(
         why(&decision),
-        "chosen together with other replicas; by itself edge-1-b has 20 % reserved against 50 % on edge-1-a"
+        "chosen together with other replicas; by itself edge-1-b has lower load (20 % reserved; edge-1-a: 50 %)"
     );
     decision.chosen = Some("edge-1-b".to_owned());
     decision.candidates[0] =
@@ -166,7 +166,8 @@ fn why_not_explains_each_kind_of_rejected_candidate() {
     );
     assert_eq!(
         why_not(&node, "edge-1-a").unwrap(),
-        "r: edge-1-a lost to edge-1-b\n  - load: 50 % reserved against 20 %\n  - delay: 90 % of the delay limit against 80 %\n"
+        "r: edge-1-a lost to edge-1-b\n  - load: 50 % reserved, versus 20 %\n  - delay: 90 % of the delay \
+         limit, versus 80 %\n"
     );
     assert_eq!(why_not(&node, "edge-9"), None);
     let mut cluster = fleet::cluster_decision();

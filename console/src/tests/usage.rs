@@ -177,7 +177,7 @@ fn describe_shows_the_promise_of_a_trimmed_copy_and_its_week() {
         assert!(replica.contains(part), "{part} in {replica}");
     }
     let app = fixture.run(&["describe", "app/media"]).stdout;
-    for part in ["\nUse:\n", "cannot measure", learned, bars, "cache: nothing yet"] {
+    for part in ["\nUsage:\n", "cannot measure", learned, bars, "cache: nothing yet"] {
         assert!(app.contains(part), "{part} in {app}");
     }
     let plan = fixture.run_with(&["plan", "-f", "-"], manifest().to_string()).stdout;

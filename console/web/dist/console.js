@@ -3770,8 +3770,9 @@ function flowOf(channel, reports) {
   const traffic = reports.filter(({ name, from }) => name === channel.name && from === channel.from);
   const nearest = traffic.map(
     (sender) => Math.min(...sender.receivers.flatMap(({ node, rttUs }) => node === sender.node ? 0 : rttUs ?? []))
-  ).filter(Number.isFinite);
-  const delayUs = nearest.length === 0 ? void 0 : highest(nearest, (rtt) => rtt) / 2;
+  );
+  const isMeasured = nearest.length > 0 && nearest.every(Number.isFinite);
+  const delayUs = isMeasured ? highest(nearest, (rtt) => rtt) / 2 : void 0;
   const target = channel.toApp == null ? channel.to : `${channel.toApp}/${channel.to}`;
   const flow = { channel, target, traffic, delayUs };
   const status = ["Down", "NoReceiver", "Up", "Idle"].find(
@@ -4359,8 +4360,8 @@ function splitContents(manifest) {
 }
 function objectChanges(from, to) {
   const changeOf = (object) => {
-    if (!from.has(object)) return "begins to travel";
-    return to.has(object) ? "content changed" : "travels no longer";
+    if (!from.has(object)) return "now propagated";
+    return to.has(object) ? "content changed" : "no longer propagated";
   };
   return [.../* @__PURE__ */ new Set([...from.keys(), ...to.keys()])].filter((object) => from.get(object) !== to.get(object)).map((object) => ({ object, change: changeOf(object) }));
 }
@@ -5893,7 +5894,8 @@ function State2({ cell }) {
 }
 function Voters({ cluster }) {
   if (cluster.electorate == null) return /* @__PURE__ */ a4(Absent, {});
-  return /* @__PURE__ */ a4("span", { class: "chips", children: cluster.electorate.voters.map(({ node, answers, witness }) => /* @__PURE__ */ a4("a", { class: "chip", href: nodeLink(cluster.name, node), children: /* @__PURE__ */ a4(Status, { tone: answers ? "well" : "silent", children: [
+  const isReported = cluster.status === "Ready" || cluster.status === "Degraded";
+  return /* @__PURE__ */ a4("span", { class: "chips", children: cluster.electorate.voters.map(({ node, answers, witness }) => /* @__PURE__ */ a4("a", { class: "chip", href: nodeLink(cluster.name, node), children: /* @__PURE__ */ a4(Status, { tone: !answers ? "silent" : isReported ? "well" : "unknown", children: [
     node,
     witness && ", witness",
     !answers && ", unreachable"

@@ -15,7 +15,7 @@ use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Epoch, Term, Token};
 use codeco_protocol::units::{BootTime, WallTime};
-use codeco_protocol::workload::WorkloadSpec;
+use codeco_protocol::workload::{NextCopy, WorkloadSpec};
 
 use crate::election::elector::Elector;
 use crate::election::electorate::{Electorate, LeaderRank, Voter, VoterRole};
@@ -153,9 +153,10 @@ pub struct PublishedCopies {
     mark: Option<TouchMark>,
 }
 
-/// A copy's token, its phase in the ledger, its phase in the runtime, its generation, its runtime details and its
-/// in-place version. The last is not in its fact, but the agent learns of changed copies from these updates.
-type CopyDigest = (Token, HeldPhase, RunPhase, u64, RunDetails, Option<InPlaceVersion>);
+/// A copy's token, its phase in the ledger, its phase in the runtime, its generation, its runtime details, the copy
+/// that starts beside it and its in-place version. The last is not in its fact, but the agent learns of changed copies
+/// from these updates.
+type CopyDigest = (Token, HeldPhase, RunPhase, u64, RunDetails, Option<NextCopy>, Option<InPlaceVersion>);
 
 /// Updated facts about copies, by key. `None` means that the member no longer has the copy.
 pub type CopyUpdates = Vec<(FactKey, Option<ReplicaFact>)>;
@@ -184,11 +185,13 @@ impl PublishedCopies {
                 continue;
             };
             let mut details = run_of(&replica, token).unwrap_or_default();
-            // A node publishes one fact for each replica, so that of the old copy tells of the new one.
+            let mut next_copy = None;
             if let Some((next, _, spec)) = ledger.entry(&replica).and_then(Entry::copy)
                 && next != token
             {
-                let problem = run_of(&replica, next).and_then(|run| run.message);
+                let RunDetails { message: problem, restarts, .. } =
+                    run_of(&replica, next).unwrap_or_default();
+                next_copy = Some(NextCopy { restarts });
                 let problem = problem.map(|text| format!(": {text}")).unwrap_or_default();
                 details.message = Some(format!(
                     "serves until generation {} is ready on this node{problem}",
@@ -199,10 +202,11 @@ impl PublishedCopies {
             {
                 details.message = Some("its old copy on this node has yet to stop".to_owned());
             }
-            let digest = (token, held, entry.run, spec.generation, details, spec.in_place_version());
+            let digest =
+                (token, held, entry.run, spec.generation, details, next_copy, spec.in_place_version());
             if self.digests.get(&replica) != Some(&digest) {
                 facts.push((FactKey::Replica(replica.clone()), Some(copy_fact(&replica, spec, &digest))));
-                self.fields.extend(copy_fields(spec).map(|fields| (replica.clone(), fields)));
+                self.fields.extend(copy_fields(spec, next_copy).map(|fields| (replica.clone(), fields)));
                 self.digests.insert(replica, digest);
             }
         }
@@ -248,15 +252,18 @@ impl PublishedCopies {
     }
 }
 
-/// Returns the added fields of a copy's fact, if it has any: the sources that it is bound to.
-fn copy_fields(spec: &WorkloadSpec) -> Option<Extensions> {
+/// Returns the added fields of a copy's fact, if it has any: the sources that it is bound to, and the next copy.
+fn copy_fields(spec: &WorkloadSpec, next_copy: Option<NextCopy>) -> Option<Extensions> {
     let mut fields = spec.extensions.clone();
     fields.retain(|field| field.number == numbers::BOUND_SOURCES);
+    if let Some(next_copy) = next_copy {
+        fields.set(&next_copy).ok()?;
+    }
     (!fields.is_empty()).then_some(fields)
 }
 
 fn copy_fact(replica: &ReplicaId, spec: &WorkloadSpec, digest: &CopyDigest) -> ReplicaFact {
-    let (token, held, run, generation, details, _) = digest;
+    let (token, held, run, generation, details, ..) = digest;
     ReplicaFact {
         replica: replica.clone(),
         namespace: spec.namespace.clone(),

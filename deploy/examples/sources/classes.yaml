@@ -1,4 +1,4 @@
-# The classes of sources that the examples need. `codeco dev` applies this file, and plays some sources of each class.
+# The source classes that the examples need. `codeco dev` applies this file, and plays some sources of each class.
 # On another fleet, put in the ids of your own devices, which `lsusb` shows, and run `codeco apply -f` on it as an admin.
 
 # doorbell.yaml: a USB camera, and a counter of visitors whose program reports in a file.

@@ -59,7 +59,7 @@ persistence:
   storageClass: ""
   size: 1Gi
 
-# Classes of sources by name, each with its spec (docs/guides/devices.md), such as camera: {usb: {vendor:
+# Source classes by name, each with its spec (docs/guides/devices.md), such as camera: {usb: {vendor:
 # "046d"}}. A change restarts the hub, which then applies them. One that is removed here stays until
 # `codeco delete sourceclass`.
 sourceClasses: {}

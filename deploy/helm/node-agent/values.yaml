@@ -12,7 +12,7 @@ hubs: []
 # An agent that has joined does not read it again. It may expire, and the Secret be deleted.
 join:
   secret: codeco-join
-  # Whether the cluster's lead keeps a fresh token in the Secret codeco-standing-token, with which later nodes join.
+  # Whether the cluster's leader keeps a fresh token in the Secret codeco-standing-token, with which later nodes join.
   renew: true
 
 image:
@@ -47,7 +47,7 @@ objects:
   # Rights for more than the default kinds, each as {apiGroup: cert-manager.io, resource: certificates}.
   furtherKinds: []
 
-# Whether the lead keeps a pending pod for each replica that waits for room, so that an autoscaler adds a node.
+# Whether the leader keeps a pending pod for each replica that waits for capacity, so that an autoscaler adds a node.
 # Turn it off in a cluster without one: the fleet asks one cluster at a time, for ten minutes each.
 placeholders: true
 
@@ -56,7 +56,7 @@ placeholders: true
 # cannot open it.
 privacy: ""
 
-# Whether the lead trains the load model together with other sites, and in which group
+# Whether the leader trains the load model together with other sites, and in which group
 # (docs/guides/learning.md#federated-learning).
 federation:
   enabled: false
@@ -145,7 +145,7 @@ networkPolicy:
   apiServerPorts: [443, 6443, 8443, 16443]
   # TCP port of the kubelets, at which each agent reads the use of its pods.
   kubeletPort: 10250
-  # TCP ports of the brokers and servers that classes of sources name.
+  # TCP ports of the brokers and servers that source classes name.
   sourcePorts: [1883, 8883]
 
 # Agents run on the nodes that these allow, and applications with them.

@@ -173,7 +173,7 @@ impl Round<'_> {
                     tracked.attempt = None;
                     return Ok(());
                 }
-                Judgement::unknown(self.failure.unwrap_or("the application's home is not heard").to_owned())
+                Judgement::unknown(self.failure.unwrap_or("the application's home is unreachable").to_owned())
             }
         };
         self.report(tracked, &judgement, listed).await
@@ -382,7 +382,7 @@ impl Round<'_> {
         }
         let hub = claimed_by(&tracked.object).unwrap_or_default();
         let message =
-            format!("hub {hub} serves this and is not heard: replicas keep running, changes wait for it");
+            format!("hub {hub} serves this and is unreachable: replicas keep running, changes wait for it");
         if tracked.was_accepted() {
             return self.report(tracked, &Judgement::unknown(message), None).await;
         }

@@ -47,9 +47,9 @@ pub(super) enum SourceError {
     Forbidden(ObjectName),
     #[error("{0} cannot be read: {1}")]
     Unreadable(ObjectName, String),
-    #[error("{0} cannot travel: it is in no namespace")]
+    #[error("{0} cannot be propagated: it is in no namespace")]
     ClusterScoped(ObjectName),
-    #[error("{0} cannot travel: {1}; to leave it behind, annotate it {TRAVELS_ANNOTATION}: \"false\"")]
+    #[error("{0} cannot be propagated: {1}; to leave it out, annotate it {TRAVELS_ANNOTATION}: \"false\"")]
     Unfit(ObjectName, ParcelError),
     #[error("the application names more than {NAMES_MAX} objects")]
     TooManyNames,
@@ -291,7 +291,7 @@ async fn watch(api: Api<PartialObjectMeta>, kind: String, probes: Arc<Mutex<Prob
                     tracing::warn!(
                         kind,
                         error,
-                        "cannot watch travelling objects, so their changes wait; retrying"
+                        "cannot watch propagated objects, so their changes wait; retrying"
                     );
                 }
             }

@@ -71,7 +71,7 @@ impl Finding {
     /// Returns the finding of a part of the add-on's work that has failed.
     pub(super) fn failure(problem: String) -> Self {
         let check = CheckView::new("add-on", Verdict::Warning, "looked at its last round", problem.clone())
-            .with_fix("mend the cause; the hub keeps trying");
+            .with_fix("fix the cause; the hub keeps trying");
         Self { check, event: Some(("AddonFailed", problem)) }
     }
 }

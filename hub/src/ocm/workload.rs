@@ -39,10 +39,10 @@ fn needs_agents(
     let demands = &context.demands;
     let obstacles = [
         (service.spec.is_job(), "it is a job"),
-        (service.spec.scaling().is_some(), "only a lead can follow its autoscale"),
+        (service.spec.scaling().is_some(), "only a leader can follow its autoscale"),
         (service.spec.stateful_set().is_some(), "it has a statefulSet"),
         (service.has_needs(), "it needs a source"),
-        (service.spec.bound().is_some(), "a class of sources binds it to regions"),
+        (service.spec.bound().is_some(), "a source class binds it to regions"),
         (service.spec.partition == PartitionPolicy::Fence, "it has the policy fence"),
         (demands.security.max(demands.compliance) > Level::Low, "it demands a level that only nodes declare"),
         (
@@ -200,7 +200,7 @@ mod tests {
         let mut app = app_with("nodeSelector: {disk: ssd}");
         let bound = Bound { classes: vec!["press".into()], regions: vec!["eu".into()], declared: Vec::new() };
         app.services[0].spec.set_bound(Some(&bound)).unwrap();
-        assert_eq!(pod_in_work(&app), Err("a class of sources binds it to regions".to_owned()));
+        assert_eq!(pod_in_work(&app), Err("a source class binds it to regions".to_owned()));
     }
 
     #[test]

@@ -187,7 +187,7 @@ impl Works {
                     .and_then(|()| work_spec(context, service, (cluster.as_str(), &labels)));
                 // A version that cannot travel leaves the one before it running.
                 let (ready, wanted, message) = match spec {
-                    Err(obstacle) => (0, 1, format!("it cannot travel as a ManifestWork: {obstacle}")),
+                    Err(obstacle) => (0, 1, format!("it cannot be sent as a ManifestWork: {obstacle}")),
                     Ok(spec) => {
                         let checksum =
                             format!("{:08x}", crc32fast::hash(format!("{}{spec}", round.hub).as_bytes()));

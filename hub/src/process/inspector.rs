@@ -37,11 +37,11 @@ impl HubInspector {
             return Err("the hub makes no standing tokens (--standing-token-hours 0)".to_owned());
         };
         let Some(cluster) = from.cluster() else {
-            return Err(refuse(&entry, "only a lead gets a standing token".to_owned()));
+            return Err(refuse(&entry, "only a leader gets a standing token".to_owned()));
         };
         if !leads_its_cluster(&self.member.shared_state, from) {
             return Ok(StandingAnswer::Later(
-                "the hub does not know this node as its cluster's lead".to_owned(),
+                "the hub does not know this node as its cluster's leader".to_owned(),
             ));
         }
         entry.objects.push(format!("join token for cluster/{cluster}"));

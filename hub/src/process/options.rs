@@ -89,7 +89,7 @@ pub struct HubOptions {
     #[arg(long, env = "CODECO_CERTIFICATE_HOURS", value_parser = span::hours::<u64>)]
     #[serde(deserialize_with = "span::hours_in_file")]
     pub certificate_hours: Option<u64>,
-    /// Lifetime of the standing join tokens that leads get for their clusters, in hours; 0 refuses them
+    /// Lifetime of the standing join tokens that leaders get for their clusters, in hours; 0 refuses them
     /// [default: 24].
     #[arg(long, env = "CODECO_STANDING_TOKEN_HOURS", value_parser = span::hours::<u64>)]
     #[serde(deserialize_with = "span::hours_in_file")]
@@ -98,7 +98,7 @@ pub struct HubOptions {
     #[arg(long, env = "CODECO_CERTIFICATE_SECONDS", value_parser = span::seconds::<u64>)]
     #[serde(deserialize_with = "span::seconds_in_file")]
     pub certificate_seconds: Option<u64>,
-    /// Number of days for which the lead of a cluster may certify its own nodes without contact to a hub
+    /// Number of days for which the leader of a cluster may certify its own nodes without contact to a hub
     /// [default: 365].
     #[arg(long, env = "CODECO_ISSUER_DAYS", value_parser = span::days::<u64>)]
     #[serde(deserialize_with = "span::days_in_file")]
@@ -115,7 +115,7 @@ pub struct HubOptions {
     /// [default: on].
     #[arg(long, env = "CODECO_LEARNING")]
     pub learning: Option<Learning>,
-    /// Sum the masked updates of the sites that federate. Without it, their leads do that among themselves.
+    /// Aggregate the masked updates of the sites that federate. Without it, their leaders do that among themselves.
     #[arg(long, env = "CODECO_FEDERATE")]
     pub federate: bool,
     /// Length of a load step in milliseconds. Must be a multiple of 60 and the same on all members [default:
@@ -132,8 +132,8 @@ pub struct HubOptions {
     /// selects the cluster of the hub's own pod [default: none].
     #[arg(long, env = "CODECO_KUBECONFIG", value_name = "FILE")]
     pub kubeconfig: Option<String>,
-    /// Read no ConfigMaps, Secrets, service accounts or listed objects from the cluster of --kubeconfig, so that
-    /// none of them travels.
+    /// Read no ConfigMaps, Secrets, service accounts or listed objects from the cluster of --kubeconfig, so that none
+    /// of them is propagated.
     #[arg(long, env = "CODECO_SKIP_OBJECTS")]
     pub skip_objects: bool,
     /// Pin the tags of images to digests when an application is applied: `auto` does so if a node has the runtime

@@ -206,7 +206,7 @@ fn samples(member: Arc<Member>, home: HomeRef, refusals: Arc<Refusals>) -> Sampl
         metrics.extend(codeco_actors::acm::parcels::Deliveries::of(&member).metrics());
         metrics.extend(pdlc::usage::usage_metrics(&member));
         metrics.extend(pdlc::federation::federation_metrics(&member));
-        metrics.extend(app_metrics(&runtime, &home));
+        metrics.extend(app_metrics(&runtime, &member, &home));
         metrics.extend(crate::ocm::Findings::of(&member).metrics());
         metrics.push(member.components.get::<DuplicateReplicas>().metric());
         metrics

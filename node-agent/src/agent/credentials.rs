@@ -66,7 +66,7 @@ pub enum EnrolError {
     #[error(transparent)]
     Join(#[from] JoinError),
     /// The journal of the electorate that this node founds could not be written.
-    #[error("the electorate of this cluster was not founded: {0}; make another token with --founds")]
+    #[error("this cluster has no first voter: {0}; make another token with --founds")]
     Journal(#[from] JournalError),
     /// The journals of the state folder's previous member could not be moved aside.
     #[error("the journals of this folder's previous member cannot be set aside: {0}")]

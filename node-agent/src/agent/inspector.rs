@@ -104,7 +104,7 @@ impl Inspector for AgentInspector {
             // An operator's request, forwarded by the member whose API received it.
             InspectRequest::Leave => self.leave().await,
             InspectRequest::Unenrol { .. } | InspectRequest::Forget(_) => {
-                Err("only hubs and the lead may have a member forgotten".into())
+                Err("only hubs and the leader may have a member forgotten".into())
             }
             InspectRequest::Links => {
                 json(&NetworkMonitor::of(&self.member).links(&self.member.name), Keep::First)
@@ -127,7 +127,7 @@ impl Inspector for AgentInspector {
             InspectRequest::Maintenance(maintenance) => self.set_maintenance(maintenance).await,
             InspectRequest::ReleaseBrake if from.is_hub() || is_same_cluster => self.release_brake().await,
             InspectRequest::ReleaseBrake => {
-                Err("only hubs and members of the same cluster may release the brake".into())
+                Err("only hubs and members of the same cluster may close the circuit breaker".into())
             }
             // A preview changes nothing, and the sender acts on behalf of an operator.
             InspectRequest::Rebalance { apply, moves } => {
@@ -137,7 +137,7 @@ impl Inspector for AgentInspector {
             InspectRequest::ReplaceElectorate { version, term } if from.is_hub() => {
                 self.replace_electorate(version, term).await
             }
-            InspectRequest::ReplaceElectorate { .. } => Err("only hubs may replace the electorate".into()),
+            InspectRequest::ReplaceElectorate { .. } => Err("only hubs may replace the voters".into()),
             InspectRequest::Fault(fault) if from.is_hub() => self.faults.inject(fault).map(|()| Vec::new()),
             InspectRequest::Fault(_) | InspectRequest::Panic { .. } => {
                 Err("only hubs may inject faults".into())
@@ -234,7 +234,7 @@ impl AgentInspector {
         reply
             .await
             .map_err(|e| format!("it is not known whether the request took effect: {e}"))?
-            .ok_or("this node does not lead its cluster")?
+            .ok_or("this node is not its cluster's leader")?
             .map(|held| u64::try_from(held).unwrap_or(u64::MAX).to_le_bytes().to_vec())
             .map_err(|e| e.to_string())
     }
@@ -252,7 +252,7 @@ impl AgentInspector {
         reply
             .await
             .map_err(|e| format!("it is not known whether the request took effect: {e}"))?
-            .ok_or("this node does not lead its cluster")?
+            .ok_or("this node is not its cluster's leader")?
             .map(|()| Vec::new())
             .map_err(|e| e.to_string())
     }

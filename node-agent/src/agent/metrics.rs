@@ -85,7 +85,7 @@ impl Exporter {
             metrics.extend(sources.forwarding_guard.as_deref().map(journald_metric));
             metrics.extend(cluster_metrics(member));
             metrics.extend(codeco_actors::acm::changes::change_metrics(member));
-            metrics.extend(app_metrics(&runtime, home));
+            metrics.extend(app_metrics(&runtime, member, home));
             metrics.push(member.components.get::<DuplicateReplicas>().metric());
             metrics.push(codeco_actors::swm::reasons::KeptReasons::of(member).metric());
             metrics.extend(codeco_actors::swm::FollowingFigures::of(member).metrics(member));

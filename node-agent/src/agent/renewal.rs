@@ -226,8 +226,8 @@ impl Renewals {
         let (kind, message) = if is_behind {
             (
                 EventType::Warning,
-                "its wall clock shows a time before the last recorded one: the time is unknown, certificates are \
-                 judged by the last known time; set the clock",
+                "its wall clock shows a time before the last recorded one: the time is unknown, certificates \
+                 are checked against the last known time; set the clock",
             )
         } else {
             (EventType::Normal, "its wall clock is right again")
@@ -420,7 +420,8 @@ impl RenewHandler for Renewals {
     /// Certifies a node of this cluster, if this node has been granted an issuer.
     async fn renew(&self, requester: RenewRequester, request: RenewRequest) -> Result<RenewGrant, String> {
         let issuer = self.state().issuer.clone().filter(|issuer| self.may_issue(issuer));
-        let issuer = issuer.ok_or("this node certifies nobody: ask a hub or the lead of the cluster")?;
+        let issuer =
+            issuer.ok_or("this node cannot issue certificates: ask a hub or the leader of the cluster")?;
         if self.trust.is_member_revoked(requester.identity().id) {
             return Err("this member was revoked".to_owned());
         }

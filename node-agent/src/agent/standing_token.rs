@@ -43,7 +43,7 @@ async fn read(secrets: &Api<Secret>, name: &str) -> Result<Option<JoinToken>, St
 /// Fetches the token for an agent that has not joined yet.
 pub(super) async fn fetch(kubeconfig: &str, name: &str) -> Result<JoinToken, String> {
     let secrets = Api::default_namespaced(codeco_fabric::kubernetes::client(kubeconfig).await?);
-    read(&secrets, name).await?.ok_or_else(|| format!("no lead has put one into the Secret {name}"))
+    read(&secrets, name).await?.ok_or_else(|| format!("no leader has put one into the Secret {name}"))
 }
 
 /// Returns the actor `join-token`, if the agent is to keep a standing token while it leads.

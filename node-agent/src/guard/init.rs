@@ -137,7 +137,7 @@ fn serve(clients: Clients) -> io::Result<()> {
                         }
                     }
                 }
-                (Some(_), None) => return Err(io::Error::other("its image has no control group")),
+                (Some(_), None) => return Err(io::Error::other("its image has no cgroup")),
                 (None, Some(group)) => group.inside(|| start(&prepared))?,
                 (None, None) => start(&prepared)?,
             };

@@ -35,7 +35,7 @@ pub(super) enum OpenError {
     #[error(transparent)]
     Lock(#[from] LockError),
     #[error(
-        "{count} processes of a former guard survive SIGKILL; the node cannot promise anything until they end"
+        "{count} processes of a former guard survive SIGKILL; the node accepts no replicas until they exit"
     )]
     Leftovers { count: usize },
     #[error("the guard cannot {what}: {source}")]

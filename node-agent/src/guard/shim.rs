@@ -78,7 +78,7 @@ fn become_program(args: impl IntoIterator<Item = OsString>) -> Result<std::conve
     let parent = args.next().and_then(|text| Pid::from_raw(text.to_str()?.parse().ok()?));
     let parent = parent.ok_or("the shim was started without its parent's pid")?;
     if args.next().as_deref() != Some("--".as_ref()) {
-        return Err("the shim was started without «--» before the program".into());
+        return Err("the shim was started without `--` before the program".into());
     }
     let program = args.next().ok_or("the shim was started without a program")?;
     set_parent_process_death_signal(Some(Signal::KILL))

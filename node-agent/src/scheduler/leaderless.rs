@@ -71,7 +71,7 @@ async fn report_once(client: &Client, cluster: &str) {
         }
         match write(client, cluster).await {
             Err(error) if !error.is_refusal() => {
-                tracing::debug!(%error, "the lack of a lead is not written yet");
+                tracing::debug!(%error, "the missing leader is not recorded yet");
             }
             _ => return,
         }
@@ -88,7 +88,7 @@ async fn write(client: &Client, cluster: &str) -> Result<(), CallError> {
         status: "False".to_owned(),
         reason: NO_LEAD.to_owned(),
         message: format!(
-            "no lead answers, and the other figures are its last; if most voters are gone for good: \
+            "no leader answers, and the other figures are its last; if most voters are gone for good: \
              `codeco electorate replace {cluster} --with NODE`"
         ),
         last_transition_time: rfc3339(wall_now()),

@@ -168,9 +168,7 @@ async fn probe_follows_a_redirect_but_not_to_another_program() {
             let _ = write!(stream, "HTTP/1.1 {answer}\r\ncontent-length: 0\r\n\r\n");
         }
     });
-    for (service, failure) in
-        [("inside", "/app: status 503"), ("outside", "another program of the node holds the port")]
-    {
+    for (service, failure) in [("inside", "/app: status 503"), ("outside", "but another process does")] {
         let (port, _reserved) = reserve_port();
         let mut container = relay(port, server);
         container["ports"] = json!([{"name": "web", "containerPort": port}]);
@@ -245,7 +243,7 @@ async fn probe_is_answered_by_a_container_of_its_copy_and_by_no_other_copy() {
     for (service, check) in [("tcp", "tcpSocket"), ("http", "httpGet"), ("grpc", "grpc")] {
         runtime.start(of_pod(service, &json!({"containers": [silent(check, 1)]}))).await.unwrap();
         let message = wait_for_unready(&mut events, &replica(service)).await;
-        assert!(message.contains("another program of the node holds the port"), "{message}");
+        assert!(message.contains("but another process does"), "{message}");
     }
 }
 

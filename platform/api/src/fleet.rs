@@ -329,7 +329,7 @@ pub trait Fleet: crate::feed::Feed {
     async fn apply_classes(&self, classes: Vec<ClassDocument>) -> Result<crate::ClassesChanged, ApiError>;
     /// Returns what `apply_classes` would, and changes nothing.
     async fn plan_classes(&self, classes: Vec<ClassDocument>) -> Result<crate::ClassesChanged, ApiError>;
-    /// Deletes a class of sources; refused while an application needs it.
+    /// Deletes a source class; refused while an application needs it.
     async fn delete_class(&self, name: String) -> Result<crate::ClassesChanged, ApiError>;
     /// Computes the freshness, compliance and portability of an application's services.
     async fn values(&self, namespace: Namespace, name: AppName) -> Result<List<ValuesView>, ApiError>;

@@ -76,7 +76,7 @@ pub(super) async fn guard(
         let message = format!("the fleet did not answer within {:?}", shared.limits.request);
         Err(ApiError::new(StatusCode::GATEWAY_TIMEOUT, codes::TIMEOUT, message)
             .about(&call.line)
-            .next("try again; `codeco get nodes` shows which node is not heard"))
+            .next("try again; `codeco get nodes` shows which node is unreachable"))
     });
     let mut response = answer.into_response();
     if let Some(caller) = &call.caller {

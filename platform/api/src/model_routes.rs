@@ -13,7 +13,8 @@ use crate::reply::Reply;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct ModelsQuery {
-    /// The cluster whose lead is meant. Defaults to the hub that answers, or to the cluster of the node that does.
+    /// Use the models of this cluster's leader. Defaults to the hub that answers, or to the cluster of the node that
+    /// does.
     pub cluster: Option<ClusterName>,
 }
 
@@ -22,7 +23,8 @@ pub struct ModelsQuery {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct ModelVersionQuery {
-    /// The cluster whose lead is meant. Defaults to the hub that answers, or to the cluster of the node that does.
+    /// Use the models of this cluster's leader. Defaults to the hub that answers, or to the cluster of the node that
+    /// does.
     pub cluster: Option<ClusterName>,
     /// The version. An export defaults to the current one.
     pub version: Option<u64>,

@@ -28,7 +28,7 @@ pub(crate) async fn show(call: &Call, replica: ReplicaName) -> Reply<PlacementVi
         let only = choices.replica.cluster.clone().map(|cluster| Place { cluster, node: None });
         match call.fleet().survey(replica, only).await {
             Ok(found) => survey = Some(found),
-            Err(error) => warnings.push(format!("the leads were not asked: {}", error.body.message)),
+            Err(error) => warnings.push(format!("the leaders were not asked: {}", error.body.message)),
         }
     }
     Ok(choices.placement(survey.as_ref(), warnings))

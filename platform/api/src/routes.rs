@@ -84,7 +84,7 @@ table! {
         LIST_APPS = GET "/apps", Token(Viewer), Reads, NamespaceInQuery, ["get apps"],
             app_routes::list(query: Selection) -> List<AppView>;
 
-        /// Creates or updates applications. A class of sources among them comes first, and its change needs an admin.
+        /// Creates or updates applications. A source class among them comes first, and its change needs an admin.
         APPLY = POST "/apps", Token(Operator), Changes, EachObject, ["apply"],
             app_routes::apply(query: BypassQuery, body: Manifests) -> Vec<Applied>;
 
@@ -108,7 +108,7 @@ table! {
         RUN_APP = POST "/apps/{namespace}/{name}/run", Token(Operator), Changes, NamespaceInPath, ["run"],
             app_routes::run(path: (Namespace, AppName), body: RunRequest) -> Applied;
 
-        /// Computes the freshness, compliance and portability of an application's services. It asks the leads.
+        /// Computes the freshness, compliance and portability of an application's services. It asks the leaders.
         LIST_VALUES = GET "/apps/{namespace}/{name}/values", Token(Viewer), Reads, NamespaceInPath, ["describe"],
             app_routes::values(path: (Namespace, AppName)) -> List<ValuesView>;
 
@@ -160,7 +160,8 @@ table! {
         SHOW_DECISION = GET "/decisions/{namespace}/{id}", Token(Viewer), Reads, NamespaceInPath, [],
             placement_routes::decision(path: (Namespace, DecisionId)) -> DecisionView;
 
-        /// Returns the choices that put a replica where it is. For one that waits, the leads judge their nodes now.
+        /// Returns the choices that put a replica where it is. For one that waits, the leaders evaluate their nodes
+        /// now.
         SHOW_PLACEMENT = GET "/placements/{namespace}/{app}/{service}/{index}", Token(Viewer), Reads, NamespaceInPath,
             ["explain"],
             placement_routes::show(path: ReplicaName) -> PlacementView;
@@ -224,15 +225,15 @@ table! {
         LIST_SOURCES = GET "/sources", Token(Viewer), Reads, EachObject, ["get sources"],
             source_routes::list(query: Selection) -> List<SourceView>;
 
-        /// Lists the classes of sources, as they were applied.
+        /// Lists the source classes, as they were applied.
         LIST_CLASSES = GET "/source-classes", Token(Viewer), Reads, EachObject, ["get sourceclasses"],
             class_routes::list() -> List<ClassDocument>;
 
-        /// Creates or replaces classes of sources.
+        /// Creates or replaces source classes.
         APPLY_CLASSES = POST "/source-classes", Token(Admin), Changes, WholeFleet, ["apply", "plan"],
             class_routes::apply(body: ClassesRequest) -> ClassesChanged;
 
-        /// Deletes a class of sources that no application needs.
+        /// Deletes a source class that no application needs.
         DELETE_CLASS = DELETE "/source-classes/{name}", Token(Admin), Changes, WholeFleet, ["delete"],
             class_routes::delete(path: String) -> ClassesChanged;
 
@@ -360,7 +361,7 @@ table! {
     }
 
     "Diagnostics" {
-        /// Returns the versions of the program and of the API.
+        /// Returns the versions of the binary and of the API.
         SHOW_VERSION = GET "/version", Token(Viewer), Reads, AnyNamespace, ["version"],
             diagnostic_routes::version() -> VersionView;
 
@@ -404,7 +405,7 @@ table! {
         LIST_MODELS = GET "/models", Token(Viewer), Reads, WholeFleet, ["get models"],
             diagnostic_routes::models(query: Filter) -> List<ModelView>;
 
-        /// Lists the versions of the load model that a hub keeps, or the lead of a `cluster`.
+        /// Lists the versions of the load model that a hub keeps, or the leader of a `cluster`.
         LIST_MODEL_VERSIONS = GET "/models/versions", Token(Viewer), Reads, WholeFleet, ["models show"],
             model_routes::versions(query: ModelsQuery) -> List<ModelVersionView>;
 
@@ -420,7 +421,7 @@ table! {
         ROLL_BACK_MODEL = POST "/models/rollback", Token(Operator), Changes, WholeFleet, ["models rollback"],
             model_routes::roll_back(query: ModelsQuery) -> ModelVersionView;
 
-        /// Compares the placements of another scheduler with those that leads would choose.
+        /// Compares the placements of another scheduler with those that leaders would choose.
         LIST_SHADOWS = GET "/shadows", Token(Viewer), Reads, WholeFleet, ["report shadow"],
             diagnostic_routes::shadows(query: Filter) -> List<ShadowView>;
 

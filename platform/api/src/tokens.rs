@@ -60,7 +60,7 @@ pub enum ApiTokensError {
         name: String,
     },
     /// This member does not issue tokens.
-    #[error("API tokens are made and revoked at hubs; a node only admits those that it has heard of")]
+    #[error("API tokens are made and revoked at hubs; a node only admits those that it has received")]
     NotHere,
     /// The limit on the number of tokens is reached.
     #[error("there are {TOKENS_MAX} API tokens already: revoke one")]

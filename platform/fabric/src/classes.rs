@@ -82,7 +82,7 @@ impl ClassStore {
     }
 
     fn sign(&self, version: u64, set: &ClassSet) -> Result<SignedDocument, String> {
-        let sign = self.signer.get().ok_or("only a hub signs classes of sources")?;
+        let sign = self.signer.get().ok_or("only a hub signs source classes")?;
         sign(version, serde_json::to_string(set).map_err(|e| e.to_string())?)
     }
 }
@@ -146,7 +146,7 @@ pub fn give(member: &Member, classes: SourceClasses) {
 impl Document for Classes {
     const KIND: DocumentKind = DocumentKind::Classes;
     const FILE: &'static str = "classes.bin";
-    const NOUN: &'static str = "classes of sources";
+    const NOUN: &'static str = "source classes";
     const CHANGED: &'static str = "SourceClassesChanged";
     const REFUSED: &'static str = "SourceClassesRefused";
 

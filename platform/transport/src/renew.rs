@@ -89,7 +89,9 @@ pub(super) async fn serve(
     let expired = certificate.chain.validity.not_after < shared.clock.now();
     let decision = match &shared.renew {
         Some(handler) => handler.renew(RenewRequester { chain: certificate.chain, expired }, request).await,
-        None => Err("this process certifies nobody: ask a hub or the lead of the cluster".to_owned()),
+        None => {
+            Err("this process cannot issue certificates: ask a hub or the leader of the cluster".to_owned())
+        }
     };
     let reply = match decision {
         Ok(grant) => {

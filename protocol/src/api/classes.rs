@@ -101,7 +101,7 @@ choice! {
 }
 
 choice! {
-    /// Type of the Kubernetes Service that leads to a service's pods.
+    /// Type of the Kubernetes Service that selects a service's pods.
     ServiceType {
         /// An address within the cluster.
         #[default]

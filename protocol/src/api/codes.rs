@@ -81,9 +81,10 @@ codes! {
     BODY_TIMEOUT = "body-timeout", exit 7: "The body of a request did not arrive in time";
         aftermath: "nothing was changed";
         remedy: "try again; on a slow link, apply fewer documents at once".
-    BRAKE_NOT_ENGAGED = "brake-not-engaged", exit 1: "A release was requested for a brake that is not engaged";
+    BRAKE_NOT_ENGAGED = "brake-not-engaged", exit 1: "A release was requested for a circuit breaker that is not open";
         aftermath: "nothing was changed";
-        remedy: "`codeco get clusters` shows engaged brakes; `codeco get events` shows when they were engaged and released".
+        remedy: "`codeco get clusters` shows open circuit breakers; `codeco get events` shows when they opened \
+            and closed".
     CA_UNAVAILABLE = "ca-unavailable", exit 5: "The hub's certificate authority could not save the request";
         aftermath: "it is not known whether the request took effect; it is safe to retry";
         remedy: "make sure that the authority's folder is writable, and retry".
@@ -93,7 +94,7 @@ codes! {
     CLOSED = "closed", exit 0: "The reader of the command's output closed the pipe";
         aftermath: "the command ended early; its request may have taken effect";
         remedy: "nothing".
-    CONSOLE_FAILED = "console-failed", exit 1: "The console could not start, or has no room for a request";
+    CONSOLE_FAILED = "console-failed", exit 1: "The console could not start, or is too busy for a request";
         aftermath: "nothing was changed";
         remedy: "correct the cause named and start again; if the console is busy, retry in a moment".
     CONTEXTS = "contexts", exit 1: "The contexts file cannot be read, written or parsed";
@@ -105,7 +106,8 @@ codes! {
     DEV_FAILED = "dev-failed", exit 1: "`codeco dev` could not start its fleet";
         aftermath: "its processes were stopped; its state folder remains";
         remedy: "correct the cause named and start again".
-    ELECTORATE_EXISTS = "electorate-exists", exit 1: "A founding token was requested for a cluster that already has an electorate";
+    ELECTORATE_EXISTS = "electorate-exists", exit 1: "A founding token was requested for a cluster that already \
+        has voters";
         aftermath: "no token was created";
         remedy: "create the token without `--founds`: the new node becomes a voter if one is missing".
     EXEC_FAILED = "exec-failed", exit 1: "A command could not be run in a replica";
@@ -159,7 +161,7 @@ codes! {
     METHOD_NOT_ALLOWED = "method-not-allowed", exit 2: "The path does not support this HTTP method";
         aftermath: "nothing was changed";
         remedy: "compare the versions of client and hub: `codeco version`".
-    MODEL_REFUSED = "model-refused", exit 1: "A hub or a lead does not have that model, or does not give it out";
+    MODEL_REFUSED = "model-refused", exit 1: "A hub or a leader does not have that model, or does not give it out";
         aftermath: "nothing was changed";
         remedy: "`codeco models show` lists the versions that are kept".
     NO_CONTEXT = "no-context", exit 2: "No context is in use";
@@ -189,7 +191,8 @@ codes! {
     OBJECT_MISSING = "object-missing", exit 6: "An application lists an object that was not given, or names a content that its home does not have";
         aftermath: "nothing was changed";
         remedy: "apply the application together with the object".
-    OBJECT_REFUSED = "object-refused", exit 6: "An object cannot travel with its application, or the objects exceed a limit";
+    OBJECT_REFUSED = "object-refused", exit 6: "An object cannot be propagated with its application, or the \
+        objects exceed a limit";
         aftermath: "nothing was changed";
         remedy: "the message names the object and the limit; docs/guides/data.md says how to exclude it".
     OUTPUT = "output", exit 1: "The output could not be written";
@@ -207,9 +210,9 @@ codes! {
     QUERY_TOO_COSTLY = "query-too-costly", exit 1: "A query has passed a limit on time or memory";
         aftermath: "nothing was changed";
         remedy: "simplify the expression, or ask about less, as with `--cluster`".
-    REBALANCE_REFUSED = "rebalance-refused", exit 1: "A cluster's lead could not look for better places";
+    REBALANCE_REFUSED = "rebalance-refused", exit 1: "A cluster's leader could not look for better places";
         aftermath: "nothing was moved";
-        remedy: "retry in a moment: the lead may have just been elected, or be carrying out an earlier plan".
+        remedy: "retry in a moment: the leader may have just been elected, or be carrying out an earlier plan".
     REPLICA_NOT_FOUND = "replica-not-found", exit 3: "No such replica is known, or it has no node yet";
         aftermath: "nothing was changed";
         remedy: "`codeco get replicas` lists what runs where".
@@ -234,16 +237,17 @@ codes! {
     SIMULATION_SHOWS_NOTHING = "simulation-shows-nothing", exit 1: "An event that the scenario expects never happened";
         aftermath: "no guarantee was violated, but that event remains untested";
         remedy: "run more seeds, or remove the expectation from the scenario".
-    SOURCE_CLASS_IN_USE = "source-class-in-use", exit 1: "An application needs the class of sources that was to be deleted";
+    SOURCE_CLASS_IN_USE = "source-class-in-use", exit 1: "An application needs the source class that was to be deleted";
         aftermath: "nothing was changed";
         remedy: "delete the applications named, or take the class out of their needs".
-    SOURCE_CLASS_MISSING = "source-class-missing", exit 6: "An application needs a class of sources that the fleet does not have";
+    SOURCE_CLASS_MISSING = "source-class-missing", exit 6: "An application needs a source class that the fleet \
+        does not have";
         aftermath: "nothing was changed";
         remedy: "correct the name, or have an admin apply the SourceClass; `codeco get sourceclasses` lists them".
-    SOURCE_CLASS_NOT_FOUND = "source-class-not-found", exit 3: "The fleet has no such class of sources";
+    SOURCE_CLASS_NOT_FOUND = "source-class-not-found", exit 3: "The fleet has no such source class";
         aftermath: "nothing was changed";
         remedy: "`codeco get sourceclasses` lists the classes".
-    SOURCE_CLASSES_FULL = "source-classes-full", exit 1: "The classes of sources would pass their limit in number or size";
+    SOURCE_CLASSES_FULL = "source-classes-full", exit 1: "The source classes would pass their limit in number or size";
         aftermath: "nothing was changed";
         remedy: "delete classes that no application needs".
     STRANGE_ANSWER = "strange-answer", exit 1: "The hub sent a response that this version does not understand";
@@ -251,7 +255,7 @@ codes! {
         remedy: "compare the versions of client and hub: `codeco version`".
     TAG_NOT_RESOLVED = "tag-not-resolved", exit 1: "`codeco repin` has got no digest for a tag from its registry";
         aftermath: "nothing was changed";
-        remedy: "mend the cause that the message names, or choose the other tags with `--image`".
+        remedy: "fix the cause that the message names, or choose the other tags with `--image`".
     TIMEOUT = "timeout", exit 7: "The hub, or the fleet behind it, did not answer in time";
         aftermath: "it is not known whether the request took effect";
         remedy: "retry: applying and deleting are safe to repeat".

@@ -45,7 +45,7 @@ pub struct PodMetadata {
     pub annotations: BTreeMap<String, String>,
 }
 
-/// The Kubernetes Service that leads to a service's pods.
+/// The Kubernetes Service that selects a service's pods.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceSettings {
     /// Name of the Service. Defaults to `serviceName`.

@@ -46,7 +46,7 @@ pub struct FleetRules {
     /// Conditions that every node must meet to keep the level of compliance that it declares. All entries count.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub compliance: Vec<ComplianceRule>,
-    /// The channels that may lead out of the regions to which sources bind their services.
+    /// The channels that may leave the regions to which sources bind their services.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub released_channels: Vec<ReleasedChannel>,
     /// The identity provider, if people sign in.

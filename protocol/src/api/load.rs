@@ -133,7 +133,7 @@ fn read_file<'a>(
         && (file.classes.is_empty() || other_kinds == OtherKinds::Refused)
         && file.errors.is_empty()
     {
-        let found = if file.classes.is_empty() { "no document" } else { "only classes of sources" };
+        let found = if file.classes.is_empty() { "no document" } else { "only source classes" };
         file.errors.push(file_error(found.to_owned(), "at least one CodecoApp".to_owned()));
     }
     file.errors.truncate(FILE_ERRORS_MAX);

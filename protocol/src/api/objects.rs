@@ -21,7 +21,7 @@ pub struct ListedObject {
     pub name: String,
 }
 
-/// The content with which an object travels.
+/// The content with which an object is propagated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PinnedObject {

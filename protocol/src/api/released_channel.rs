@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::channels::ServiceKey;
 use crate::ids::Namespace;
 
-/// An admin's word that the channels from one service to another may lead out of the regions of their data.
+/// An admin's permission for the channels from one service to another to leave the regions of their data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ReleasedChannel {

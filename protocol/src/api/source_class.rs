@@ -14,7 +14,7 @@ pub const CLASS_KIND: &str = "SourceClass";
 /// Maximum size of one class as JSON, in bytes.
 pub const CLASS_BYTES_MAX: usize = 8 << 10;
 
-/// A class of sources as it was written. It is valid.
+/// A valid source class, as it was written.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ClassDocument {

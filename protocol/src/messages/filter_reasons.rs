@@ -100,8 +100,8 @@ impl std::fmt::Display for FilterReason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Silent(Some(age)) => write!(f, "node does not answer (for {age})"),
-            Self::Silent(None) => f.write_str("node has not answered since this lead took over"),
-            Self::NotReported => f.write_str("node has not reported to this lead yet"),
+            Self::Silent(None) => f.write_str("node has not answered since this leader took over"),
+            Self::NotReported => f.write_str("node has not reported to this leader yet"),
             Self::Cordoned => f.write_str("node is cordoned"),
             Self::Refused => f.write_str("node refused it a moment ago"),
             Self::Replaced => f.write_str("node runs the copy that is to be replaced"),
@@ -116,7 +116,7 @@ impl std::fmt::Display for FilterReason {
                 Some(Shortage { resource, wanted, free }) => {
                     write!(f, "not enough {resource}: wants {wanted}, {free} free")
                 }
-                None => f.write_str("not enough room"),
+                None => f.write_str("insufficient capacity"),
             },
             Self::Other(text) => f.write_str(text),
             Self::Level { field, wanted, declared: Some(level) } => {

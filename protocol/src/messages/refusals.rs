@@ -33,7 +33,7 @@ impl fmt::Display for Refusal {
         match self {
             Self::NameTaken(holder) => write!(f, "this name is taken: {holder}"),
             Self::ServiceNameTaken(conflict) => write!(f, "the Service {conflict}"),
-            Self::HeldHere => f.write_str("it has a mandate for this replica"),
+            Self::HeldHere => f.write_str("it has an assignment for this replica"),
             Self::Other(reason) => f.write_str(reason),
         }
     }

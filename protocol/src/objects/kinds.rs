@@ -106,7 +106,7 @@ pub fn check_kinds(carried: &[Carried], allowed: Option<&[String]>) -> Result<()
     match carried.iter().find(|it| !is_allowed(it)) {
         None => Ok(()),
         Some(Carried { object, .. }) => Err(format!(
-            "{object} may travel only if the fleet's rules have {} in the objectKinds of its namespace",
+            "{object} may be propagated only if the fleet's rules have {} in the objectKinds of its namespace",
             object.qualified_kind()
         )),
     }

@@ -37,7 +37,7 @@ pub enum ParcelError {
     #[error("it needs a valid apiVersion, kind and metadata.name")]
     Unnamed,
     /// The parcel is longer than [`PARCEL_LEN_MAX`].
-    #[error("it has {} KiB, and at most {} KiB can travel", .len.div_ceil(1024), PARCEL_LEN_MAX >> 10)]
+    #[error("it has {} KiB, and at most {} KiB can be propagated", .len.div_ceil(1024), PARCEL_LEN_MAX >> 10)]
     TooLarge {
         /// Its length in bytes.
         len: usize,
@@ -257,7 +257,7 @@ impl Encode for Parcel {
 impl<Context> Decode<Context> for Parcel {
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
         Self::from_bytes(Decode::decode(decoder)?)
-            .map_err(|error| DecodeError::OtherString(format!("a parcel is refused: {error}")))
+            .map_err(|error| DecodeError::OtherString(format!("an object payload is refused: {error}")))
     }
 }
 

@@ -24,16 +24,16 @@ pub enum PinError {
     #[error("spec.contents names a content of {0} that the home of this application does not have")]
     Gone(ObjectName),
     /// A listed object may not leave its cluster.
-    #[error("spec.objects lists {0}, which cannot travel: {1}")]
+    #[error("spec.objects lists {0}, which cannot be propagated: {1}")]
     Stays(ObjectName, Stays),
     /// A Service has `externalIPs`.
-    #[error("{0} cannot travel: its externalIPs would claim the same addresses in every cluster")]
+    #[error("{0} cannot be propagated: its externalIPs would claim the same addresses in every cluster")]
     ExternalAddresses(ObjectName),
     /// An object cannot be packed.
-    #[error("{0} cannot travel: {1}")]
+    #[error("{0} cannot be propagated: {1}")]
     Unfit(ObjectName, ParcelError),
     /// More than [`OBJECTS_MAX`] objects would travel.
-    #[error("{0} objects would travel, and an application may have {OBJECTS_MAX}")]
+    #[error("{0} objects would be propagated, and an application may have {OBJECTS_MAX}")]
     TooMany(usize),
     /// The objects have this many bytes, which is more than [`PARCELS_LEN_MAX`].
     #[error("the objects have {} KiB together, and an application may have {} KiB", .0.div_ceil(1024), PARCELS_LEN_MAX >> 10)]
@@ -175,7 +175,7 @@ impl Pinning<'_> {
             if need == Need::Listed {
                 return Err(PinError::Stays(name.clone(), reason));
             }
-            warnings.push(format!("{name} does not travel, so it must exist where the pods run: {reason}"));
+            warnings.push(format!("{name} is not propagated, so it must exist where the pods run: {reason}"));
             return Ok(None);
         }
         if given.has_external_addresses() {
@@ -215,7 +215,8 @@ impl Pinning<'_> {
         if let Some(parcel) = self.stored(name).into_iter().find(|parcel| parcel.digest() == digest) {
             if written.is_none() {
                 warnings.push(format!(
-                    "{name} was not given, and travels with the content that it had; `contents: []` in the spec ends that"
+                    "{name} was not given, and is propagated with its previous content; `contents: []` in the \
+                     spec ends that"
                 ));
             }
             return Ok(Some(Content::of(parcel.clone())));

@@ -62,7 +62,7 @@ fn refusal_names_the_key_and_never_the_value() {
         assert_eq!(refusal("stringData", json!({key: ""})), ParcelError::BadKey("stringData").to_string());
     }
     let large = refusal("stringData", json!({"x": "x".repeat(PARCEL_LEN_MAX)}));
-    assert!(large.ends_with("at most 512 KiB can travel"), "{large}");
+    assert!(large.ends_with("at most 512 KiB can be propagated"), "{large}");
 }
 
 #[test]

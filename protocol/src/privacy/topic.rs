@@ -62,7 +62,7 @@ topics! {
     Placement = "placement", Leaves,
         "Each copy with its node, state and restarts. Its message loses its amounts. The count of a scaled service follows its load.";
     Applications = "applications", Leaves,
-        "Specifications, backups and travelling objects.";
+        "Specifications, backups and propagated objects.";
     Members = "members", Leaves,
         "Names, labels, hardware, free disk in steps of 5 %, power at idle and at full load, the grid's carbon intensity.";
     Sources = "sources", Leaves,
@@ -76,13 +76,13 @@ topics! {
     Output = "output", Leaves,
         "Logs, and all that passes `codeco exec` and `port-forward`, when somebody asks. They hold whatever the program sends.";
     Room = "room", Reduced,
-        "Free CPU and memory, counted as if each copy kept its request. Trimmed promises stay.";
+        "Free CPU and memory, counted as if each copy kept its request. Overcommitted reservations stay.";
     Bids = "bids", Reduced,
         "Whether a replica fits and where, with a score by requests alone. The amounts in refusals stay.";
     Decisions = "decisions", Reduced,
         "The chosen node, the cause, and the filters that others failed. Scores and learned use stay.";
     Events = "events", Reduced,
-        "Events without their amounts. Those about promises stay.";
+        "Events without their amounts. Those about reservations stay.";
     Runs = "runs", Reduced,
         "The runs of jobs with their times and results, without the amounts in their messages.";
     Channels = "channels", Reduced,
@@ -96,7 +96,7 @@ topics! {
     Traces = "traces", Reduced,
         "The steps and times of placements, without the amounts in their reasons.";
     RemoteWrite = "remote-write", Reduced,
-        "The series of nodes, replicas, room and carbon intensity. Power and all other metrics stay.";
+        "The series of nodes, replicas, capacity and carbon intensity. Power and all other metrics stay.";
     Updates = "model-updates", Masked,
         "The changes that training on this cluster's load makes to the shared model.";
     Load = "load", Stays,
@@ -104,7 +104,7 @@ topics! {
     Energy = "energy", Stays,
         "Power, energy and carbon of nodes and applications.";
     Use = "use", Stays,
-        "The live use and the promises of copies.";
+        "The live usage and the reservations of replicas.";
     Profiles = "profiles", Stays,
         "The learned weeks of services.";
     Scaling = "scaling", Stays,
@@ -114,5 +114,5 @@ topics! {
     Actors = "actors", Stays,
         "The counts and times of actors, which follow the traffic.";
     Leases = "leases", Stays,
-        "Leases, votes and a lead's orders to its nodes, which leave no cluster.";
+        "Leases, votes and a leader's requests to its nodes, which leave no cluster.";
 }

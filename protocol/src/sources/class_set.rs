@@ -117,7 +117,7 @@ impl ClassSet {
         let (count, bytes) = (documents().count(), documents().map(|it| it.to_string().len()).sum::<usize>());
         if count > CLASSES_MAX {
             return Err(format!(
-                "the fleet would have {count} classes of sources, expected at most {CLASSES_MAX}"
+                "the fleet would have {count} source classes, expected at most {CLASSES_MAX}"
             ));
         }
         if bytes > CLASSES_BYTES_MAX {
@@ -222,6 +222,6 @@ mod tests {
             assert_eq!(set.check_limits(), Ok(()));
             set.put(&class(&format!("c{number}"), "1s"), 1);
         }
-        assert!(set.check_limits().unwrap_err().contains("65 classes"));
+        assert!(set.check_limits().unwrap_err().contains("65 source classes"));
     }
 }

@@ -216,7 +216,7 @@ fn version_that_cuts_sites_off_stops_after_one_replacement() {
         fleet.run(2);
         fleet.switch_off(&fleet.running("v2"));
     }
-    assert_eq!(fleet.status().message, "site-0000, site-0001 fell silent after getting it");
+    assert_eq!(fleet.status().message, "site-0000, site-0001 became unreachable after receiving it");
     assert_eq!(fleet.touched("v2").len(), 2);
 }
 

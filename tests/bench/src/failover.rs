@@ -126,14 +126,15 @@ impl Failover {
         let replicas_on = |name: &str| placed.iter().filter(|replica| runs_on(replica, name)).count();
         // Never kill the lead: that would measure an election too.
         let clusters: Vec<ClusterView> = self.0.get(&["clusters"])?;
-        let lead = clusters.into_iter().find_map(|cluster| cluster.lead).ok_or("the cluster has no lead")?;
+        let lead =
+            clusters.into_iter().find_map(|cluster| cluster.lead).ok_or("the cluster has no leader")?;
         let agents =
             self.0.fleet.agents().iter().enumerate().filter(|(_, agent)| agent.name != lead.as_str());
         // The victim is the index of the agent with the most replicas.
         let (moved, victim) =
             agents.map(|(index, agent)| (replicas_on(&agent.name), index)).max().unwrap_or_default();
         if moved == 0 {
-            return Err("all replicas were placed on the lead's node: more replicas are needed".into());
+            return Err("all replicas were placed on the leader's node: more replicas are needed".into());
         }
         let name = self.0.fleet.agents()[victim].name.clone();
         std::thread::sleep(pause);

@@ -25,7 +25,7 @@ fn file_and_websocket_outlive_path_relay_hub_and_leads() {
     let (folder, first) = (lab.fleet.state().join("hub-2"), lab.fleet.local.hub_state());
     let start_second = || SecondHub::start(&folder, &first, second_udp.parse().unwrap(), "--relay-rate=1G");
     let mut second = Some(start_second());
-    let nodes = until("both clusters have a lead", || {
+    let nodes = until("both clusters have a leader", || {
         let nodes = lab.fleet.nodes().unwrap();
         if nodes.iter().filter(|node| node.lead).count() == 2 { Ok(nodes) } else { Err(format!("{nodes:?}")) }
     });
@@ -83,7 +83,7 @@ fn file_and_websocket_outlive_path_relay_hub_and_leads() {
     }
     for lead in leads {
         let _killed = Fault::Kill(Process::Agent(lead)).apply(&mut lab).unwrap();
-        go_on("the death of a lead");
+        go_on("the death of a leader");
     }
     cut.heal(&mut lab).unwrap();
     await_channel(&lab.fleet, "pair", |view| view.status == TrafficStatus::Up && via(view).is_none());

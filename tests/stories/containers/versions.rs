@@ -54,7 +54,7 @@ fn long_nodes_of_0_3_0_lead_containers_and_change_their_runtime() {
     machines.codeco(&["exec", "-i", "mixed/tool", "--", "true"]).unwrap();
     machines.codeco(&["logs", "mixed/tool", "--since", "1m"]).unwrap();
 
-    machines.say("the lead is upgraded, and gets the runtime containers without a drain");
+    machines.say("the leader is upgraded, and gets the runtime containers without a drain");
     install(Path::new(&program()));
     change_runtime(&machines, "old", "containers");
     await_page("old");

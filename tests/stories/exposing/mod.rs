@@ -200,7 +200,7 @@ fn long_port_stays_open_without_hub_and_lead_and_opens_after_a_restart() {
     let clients = Clients::start(&[nodes[holder], nodes[other]]);
     stage.fleet.kill_hub();
     stage.fleet.kill_agent(lead);
-    until("another lead", || {
+    until("another leader", || {
         let output = stage.run_at(other, &["get", "clusters", "-o", "json"]);
         let list: Value = serde_json::from_str(&output.stdout).map_err(|_| output.stderr.clone())?;
         let lead = list["items"][0]["lead"].as_str();

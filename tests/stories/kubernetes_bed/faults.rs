@@ -396,7 +396,7 @@ fn cluster_has_a_lead_after_two_of_three_nodes_are_replaced(bed: &mut Bed) {
     // The hub remembers a lead that is gone, so only new work shows that there is one.
     let app = "newcomer";
     apply_in_edge(bed, app, &sleeper(app));
-    eventually("a lead to place new work", || check_condition(bed, app, "Ready", "True")).unwrap();
+    eventually("a leader to place new work", || check_condition(bed, app, "Ready", "True")).unwrap();
     eventually("the votes to be on the present nodes", || check_voters(bed)).unwrap();
 }
 

@@ -119,7 +119,7 @@ fn kill_node(bed: &mut Bed, is_lead: bool) -> Duration {
     let old_nodes = bed.nodes_of(EDGE);
     bed.add_node(EDGE).unwrap();
     bed.wait_for_agents(EDGE).unwrap();
-    let lead = until("a lead", || Ok(cluster_view(bed)["lead"].as_str().unwrap().to_owned()));
+    let lead = until("a leader", || Ok(cluster_view(bed)["lead"].as_str().unwrap().to_owned()));
     let victim = old_nodes.iter().find(|node| (**node == lead) == is_lead).unwrap();
     let running = || copies(&mark(WORK)).len();
     assert_eq!(running(), 3);
@@ -130,7 +130,7 @@ fn kill_node(bed: &mut Bed, is_lead: bool) -> Duration {
         if running() == 3 { Ok(()) } else { Err(format!("{} run", running())) }
     });
     let failover = killed.elapsed();
-    let role = if is_lead { "the lead" } else { "a follower" };
+    let role = if is_lead { "the leader" } else { "a follower" };
     bed.say(&format!("the work of {role} runs elsewhere {failover:.1?} after the death of its node"));
     bed.kubectl(EDGE, &["delete", "node", victim]).unwrap();
     wait_settled(bed);
@@ -163,16 +163,16 @@ fn long_nodes_are_replaced_and_agents_upgraded_under_requests() {
     wait_settled(&bed);
     bed.codeco(&["doctor"]).unwrap();
     let replacing = leads.finish();
-    bed.say(&format!("all nodes are replaced; the longest time without a lead was {replacing:.1?}"));
+    bed.say(&format!("all nodes are replaced; the longest time without a leader was {replacing:.1?}"));
 
     let leads = LeadWatch::start(&bed, EDGE);
     upgrade_agents(&bed);
     let upgrading = leads.finish();
-    bed.say(&format!("the longest time without a lead was {upgrading:.1?}"));
+    bed.say(&format!("the longest time without a leader was {upgrading:.1?}"));
     let (answered, failed) = requests.finish();
     bed.say(&format!("{answered} requests were answered, and {} have failed", failed.len()));
     assert!(answered > 0 && failed.is_empty(), "{failed:#?}");
-    assert!(replacing.max(upgrading) < VOTE, "a lead that is drained or stopped hands over");
+    assert!(replacing.max(upgrading) < VOTE, "a leader that is drained or stopped hands over");
 
     let placement = json!({"replicas": 3, "spread": {"maxPerNode": 1}});
     bed.apply(MANAGEMENT, &application(WORK, &sleeper(WORK), &placement)).unwrap();

@@ -19,7 +19,7 @@ fn open_tokens(stage: &Stage) -> Vec<String> {
 /// Waits until the Secret holds an open token, and returns its id.
 fn standing_token(stage: &Stage) -> String {
     let template = "go-template={{.data.token | base64decode}}";
-    let found = until("the lead has stored an open token", || {
+    let found = until("the leader has stored an open token", || {
         let text = stage
             .cluster
             .kubectl(&["-n", "codeco", "get", "secret", "codeco-standing-token", "-o", template], "");

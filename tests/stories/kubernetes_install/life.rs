@@ -309,7 +309,7 @@ fn helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods() {
     super::carried::write_objects_and_placeholders(&stage);
     schedule_foreign_pods(&stage);
     create_claim_from_template(&stage);
-    let written = until("the lead has written the links between all nodes", || {
+    let written = until("the leader has written the links between all nodes", || {
         let spec = &object(&stage.cluster, &["-n", "agents", "networktopology", "codeco"])["spec"];
         let has_latency = |link: &&serde_json::Value| link["capabilities"]["latencyNanos"].is_string();
         let links = spec["links"].as_array().unwrap().iter().filter(has_latency).count();

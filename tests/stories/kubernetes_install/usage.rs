@@ -240,7 +240,7 @@ fn pods_are_measured_resized_in_place_and_evicted_when_they_grow() {
     let limited = json!({"limits": {"cpu": "200m", "memory": "500Mi"}});
     site.apply("keeper", &busy, &limited, &json!({"nodeSelector": {"kubernetes.io/hostname": node}}));
     let keeper = site.pods("keeper", 1, |_| true).remove(0);
-    until("`get usage` to be within 5 % of the pod's control group", || site.compare_with_kernel("keeper"));
+    until("`get usage` to be within 5 % of the pod's cgroup", || site.compare_with_kernel("keeper"));
 
     // Only an eviction ends the grower before its ten minutes are over.
     let grower = shell_of("grower");

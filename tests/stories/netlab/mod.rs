@@ -80,7 +80,7 @@ fn node_that_can_only_receive_recovers() {
 }
 
 fn cut_off_lead_is_replaced_and_recovers() {
-    run_isolation("cut of a lead", 0, Fault::Cut { of: agents(&[0]), with: all_but(&[0]) });
+    run_isolation("cut of a leader", 0, Fault::Cut { of: agents(&[0]), with: all_but(&[0]) });
 }
 
 fn cut_off_cluster_keeps_its_replicas_and_catches_up() {

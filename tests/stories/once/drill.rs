@@ -162,7 +162,7 @@ spec:
         let node = self.agent_of(&self.run_app("db", placement));
         // A cordon stops no copy, and the lead leaves that node.
         self.codeco(&format!("cordon {}", self.agent_name(node)));
-        let lead = self.until("a lead on another node, whose voters are settled", || {
+        let lead = self.until("a leader on another node, whose voters are settled", || {
             let cluster = self.fleet.get::<ClusterView>("clusters").ok()?.remove(0);
             let lead = self.agent_index(&format!("edge-1/{}", cluster.lead?));
             let is_settled = !cluster.electorate?.voters.len().is_multiple_of(2);

@@ -21,7 +21,7 @@ fn change_to_fence_waits_for_an_absent_node() {
     // Cordon the lead, so that no second autonomous copy starts even if the change arrives late.
     // The other node comes first, so that the lead has no better place to go to.
     drill.codeco(&format!("cordon {}", drill.agent_name(node)));
-    drill.until("the lead's cluster has a cordoned node", || {
+    drill.until("the leader's cluster has a cordoned node", || {
         drill.codeco("get nodes").contains("Cordoned").then_some(())
     });
     drill.codeco(&format!("cordon {}", drill.agent_name(lead)));

@@ -253,7 +253,7 @@ fn example_follows_its_cpu_and_the_next_lead_has_its_history() {
         });
     }
     site.stage.fleet.kill_agent(lead);
-    until("the next lead to know that lunch", || {
+    until("the next leader to know that lunch", || {
         let list: List<ScalerView> = site.api.request("scalers", None)?;
         never(
             "a cluster is left out in silence",

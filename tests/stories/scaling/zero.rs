@@ -143,7 +143,7 @@ fn long_first_connection_outwaits_the_takeover_of_a_new_lead() {
 
     let dead = site.stage.list(&["get", "clusters"])[0]["lead"].clone();
     site.stage.fleet.kill_agent(lead);
-    until("another lead", || {
+    until("another leader", || {
         let cluster = site.stage.list(&["get", "clusters"]).remove(0);
         if cluster["lead"].is_string() && cluster["lead"] != dead { Ok(()) } else { Err(cluster.to_string()) }
     });

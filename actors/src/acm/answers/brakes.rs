@@ -31,7 +31,7 @@ impl MemberFleet {
             }
             Err(InspectError::Refused(why)) => {
                 let message = format!("cluster {cluster}: {why}");
-                let next = "`codeco get clusters` shows which brakes are engaged; nothing was changed";
+                let next = "`codeco get clusters` shows which circuit breakers are open; nothing was changed";
                 Err(error(409, codes::BRAKE_NOT_ENGAGED, object, message, next))
             }
             Err(InspectError::Unreachable(why)) => {
@@ -42,9 +42,9 @@ impl MemberFleet {
                 }
                 self.ensure_cluster_known(&cluster).await?;
                 let unreached: String = others.warnings.iter().flat_map(|warning| ["; ", warning]).collect();
-                let message = format!("the lead of cluster {cluster} {why}{unreached}");
-                let next = "ask a hub, or a member of that cluster, when `codeco get clusters` shows a lead; nothing is \
-                            known to have changed";
+                let message = format!("the leader of cluster {cluster} {why}{unreached}");
+                let next = "ask a hub, or a member of that cluster, when `codeco get clusters` shows a leader; \
+                    nothing is known to have changed";
                 Err(error(503, codes::NODE_UNREACHABLE, object, message, next))
             }
         }

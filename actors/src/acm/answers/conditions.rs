@@ -33,7 +33,9 @@ pub(super) fn progressing_condition(
         .iter()
         .filter(|(_, progress)| progress.is_under_way())
         .map(|(service, progress)| {
-            let list = |indices: &[u32]| indices.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
+            let list = |indices: &[u32]| {
+                indices.iter().map(|index| format!("{service}-{index}")).collect::<Vec<_>>().join(", ")
+            };
             let mut text = format!("{service}: {} of {} are up to date", progress.current, progress.wanted);
             if !progress.moving.is_empty() {
                 text += &format!("; being replaced: {}", list(&progress.moving));

@@ -11,6 +11,7 @@ use codeco_protocol::gossip::{APPS_METERED_MAX, EnergySource, ReplicaFact, SERVI
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
 use codeco_protocol::messages::RunPhase;
 use codeco_protocol::units::{BootTime, MicroJoules};
+use codeco_protocol::workload::NextCopy;
 
 use super::node_views::liveness;
 use super::source_states::SourceStates;
@@ -26,6 +27,7 @@ pub(super) struct Copy {
     pub(super) sources: Vec<String>,
     /// Their states, if its home is another member.
     pub(super) source_states: BTreeMap<String, SourceStatus>,
+    pub(super) next: Option<NextCopy>,
     pub(super) cluster: ClusterName,
     pub(super) node: Option<NodeName>,
     pub(super) liveness: Liveness,
@@ -119,6 +121,7 @@ impl Copies {
                         fact: fact.clone(),
                         sources: source_names(view, &fact.replica),
                         source_states: BTreeMap::new(),
+                        next: view.next_copy(&fact.replica),
                         cluster: cluster.clone(),
                         node: view.member().and_then(|member| NodeName::new(member.name.clone()).ok()),
                         liveness,
@@ -161,6 +164,7 @@ impl Copies {
                     fact: fact.clone(),
                     sources: node.sources.get(&fact.replica.to_string()).cloned().unwrap_or_default(),
                     source_states: node.source_states.clone(),
+                    next: node.next_copies.get(&fact.replica.to_string()).copied(),
                     cluster: view.cluster.clone(),
                     node: Some(view.name.clone()),
                     liveness: if view.status == NodeStatus::Unknown {

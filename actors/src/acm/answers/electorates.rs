@@ -29,7 +29,7 @@ impl MemberFleet {
         });
         let name = cluster.clone();
         if has_lead || self.read_home(move |home| home.is_founded(&name)).await? {
-            let message = format!("cluster {cluster} has had a lead, so it has an electorate");
+            let message = format!("cluster {cluster} has had a leader, so it already has voters");
             let next = format!(
                 "make the token without --founds: the new node becomes a voter if one is missing; if all old machines \
                  are permanently gone: `codeco cert revoke` each, then `codeco cluster lost {cluster}`"
@@ -69,7 +69,9 @@ impl MemberFleet {
                     reason: "ElectorateReplaced",
                     object_kind: "Cluster",
                     object: cluster.to_string(),
-                    message: format!("by an operator's word {node} is the only voter, superseding electorate version {version}"),
+                    message: format!(
+                        "an operator made {node} the only voter, replacing voter set version {version}"
+                    ),
                 });
                 Ok(())
             }

@@ -75,7 +75,8 @@ impl MemberFleet {
         let is_published =
             shared_state.own.is_hub() && matches!(order, HomeOrder::Drain(_) | HomeOrder::Uncordon(_));
         let remedy = if is_published {
-            "an agent of this version follows once it hears this hub; give the order at any other home itself"
+            "an agent of this version follows once it reaches this hub; for any other home, run the command \
+             against that home"
         } else {
             "repeat the command when it answers, or give it at that home"
         };

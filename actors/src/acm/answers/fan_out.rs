@@ -125,9 +125,7 @@ impl MemberFleet {
         let is_connected = route.first().is_some_and(|first| shared_state.link(*first).is_some());
         let answer = match &known {
             _ if is_connected => ask_apps(shared_state, &route, window, is_wanted).await,
-            Some((_, age)) => {
-                Err(format!("is not connected, and was last heard {} s ago", age.0 / 1_000_000))
-            }
+            Some((_, age)) => Err(format!("is not connected, and was last seen {} s ago", age.0 / 1_000_000)),
             None => Err("is not connected".to_owned()),
         };
         let name = match known {
@@ -284,11 +282,12 @@ impl MemberFleet {
         let clusters: BTreeSet<ClusterName> = nodes.into_iter().map(|node| node.cluster).collect();
         let requests = clusters.into_iter().map(|cluster| async move {
             let Some(lead) = self.find_lead(&cluster).await else {
-                return Err(format!("cluster {cluster} has no lead: not included"));
+                return Err(format!("cluster {cluster} has no leader: not included"));
             };
             let answer = self.inspect_node(lead, request.clone()).await;
-            let answer = answer.map_err(|error| format!("the lead of cluster {cluster}: {error}"))?;
-            serde_json::from_slice(&answer).map_err(|error| format!("the lead of cluster {cluster}: {error}"))
+            let answer = answer.map_err(|error| format!("the leader of cluster {cluster}: {error}"))?;
+            serde_json::from_slice(&answer)
+                .map_err(|error| format!("the leader of cluster {cluster}: {error}"))
         });
         let mut items = Vec::new();
         for answer in join_all(requests).await {

@@ -51,7 +51,7 @@ fn app_intents(resolved: &ResolvedApp) -> Vec<IntentView> {
         view(
             "qosClass",
             &resolved.qos,
-            "order in which copies are placed when there is not room for all; copies of a lower class give way",
+            "order in which replicas are placed when capacity is insufficient; replicas of a lower class are preempted",
         ),
         view("securityClass", &resolved.security, level_effect(demands.security)),
         view("complianceClass", &resolved.compliance, level_effect(demands.compliance)),
@@ -59,10 +59,10 @@ fn app_intents(resolved: &ResolvedApp) -> Vec<IntentView> {
             "appFailureTolerance",
             &resolved.failure_tolerance,
             match demands.apart {
-                SpreadPreference::Profile => "the profile decides how much keeping copies apart weighs",
-                SpreadPreference::Nodes => "keeping copies apart among nodes outweighs everything else",
+                SpreadPreference::Profile => "the profile decides how much keeping replicas apart weighs",
+                SpreadPreference::Nodes => "keeping replicas apart among nodes outweighs everything else",
                 SpreadPreference::Clusters => {
-                    "keeping copies apart among clusters and nodes outweighs everything else"
+                    "keeping replicas apart among clusters and nodes outweighs everything else"
                 }
             },
         ),
@@ -79,9 +79,9 @@ fn app_intents(resolved: &ResolvedApp) -> Vec<IntentView> {
                 "placement.adoptAfter",
                 &after,
                 if resolved.services.iter().any(|s| s.workload.partition == PartitionPolicy::Fence) {
-                    "none: a service has the policy fence, so no keeper may adopt the application"
+                    "none: a service has the policy fence, so no standby may adopt the application"
                 } else {
-                    "if its home is silent for this long, a member that keeps a backup becomes the home"
+                    "if its home is unreachable for this long, a standby becomes the home"
                 },
             ),
             None => view("placement.adoptAfter", &"unset", "it cannot be changed while its home is away"),
@@ -207,7 +207,7 @@ pub(super) fn without_effect(app: &CodecoApp, resolved: &ResolvedApp) -> Vec<Str
     let mut warnings = app.warnings();
     if let Some(channel) = resolved.channels.iter().find(|channel| channel.to_app.is_some()) {
         warnings.push(format!(
-            "channel {} leads to another application: it is carried as BESTEFFORT, and counts for nothing in placement",
+            "channel {} goes to another application, so it is BESTEFFORT and does not affect placement",
             channel.name
         ));
     }
@@ -307,7 +307,7 @@ pub(super) fn runtime_warnings(
         let (fields, effect) = runtime.unsupported(&service.workload, enforces_limits);
         if !enforces_limits && service.workload.admission().allows_trimming() {
             warnings.push(format!(
-                "service {}: admitBy has no effect on nodes with the runtime {name} that lack control groups",
+                "service {}: admitBy has no effect on nodes with the runtime {name} that lack cgroups",
                 service.name
             ));
         }
@@ -370,9 +370,7 @@ mod tests {
         let warnings = without_effect(&apps[0], &apps[0].resolve(1).unwrap());
         assert_eq!(
             warnings,
-            [
-                "channel web-x leads to another application: it is carried as BESTEFFORT, and counts for nothing in placement"
-            ]
+            ["channel web-x goes to another application, so it is BESTEFFORT and does not affect placement"]
         );
     }
 

@@ -49,7 +49,7 @@ pub async fn answer_lost_nodes(elector: &ChildRef<CoreMessage<Elector>>) -> Resu
             lost.collect::<Vec<_>>()
         })
     });
-    let nodes = reply.await.map_err(|error| error.to_string())?.ok_or("it no longer leads")?;
+    let nodes = reply.await.map_err(|error| error.to_string())?.ok_or("it is no longer the leader")?;
     serde_json::to_vec(&nodes).map_err(|error| error.to_string())
 }
 
@@ -134,7 +134,7 @@ impl MemberFleet {
             kind: "Ready".into(),
             status: ConditionStatus::Unknown,
             reason: "Unknown".into(),
-            message: "has not been heard since this member started; only its lead still knows it".into(),
+            message: "has been unreachable since this member started; only its leader still knows it".into(),
             last_transition_time: WallTime(now.0.saturating_sub(age_ms)),
         };
         NodeView {

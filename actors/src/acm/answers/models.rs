@@ -19,8 +19,9 @@ impl MemberFleet {
         let own = &self.member.shared_state.own;
         let cluster = cluster.or_else(|| own.cluster().cloned());
         let object = cluster.as_ref().map(|cluster| format!("cluster/{cluster}"));
-        let place =
-            cluster.as_ref().map_or_else(|| "this hub".to_owned(), |it| format!("the lead of cluster {it}"));
+        let place = cluster
+            .as_ref()
+            .map_or_else(|| "this hub".to_owned(), |it| format!("the leader of cluster {it}"));
         let answer = match &cluster {
             None => answer_models(&self.member, own, request).await.map_err(InspectError::Refused),
             Some(cluster) => {
@@ -43,7 +44,7 @@ impl MemberFleet {
                 }
                 InspectError::Unreachable(_) => {
                     let next =
-                        "ask again when `codeco get clusters` shows a lead; an order may have been obeyed";
+                        "ask again when `codeco get clusters` shows a leader; the operation may have been carried out";
                     error(503, codes::NODE_UNREACHABLE, object, message, next)
                 }
             }

@@ -83,9 +83,9 @@ pub(super) fn node_view(shared_state: &SharedState, view: &View, now: BootTime) 
     );
     let ready = status == NodeStatus::Ready;
     let message = match (&member.not_ready, status) {
-        (_, NodeStatus::Unknown) => format!("has not been heard for {} s", age_ms / 1_000),
+        (_, NodeStatus::Unknown) => format!("has been unreachable for {} s", age_ms / 1_000),
         (Some(why), _) => why.clone(),
-        (None, _) => "holds a lease from its lead".into(),
+        (None, _) => "holds a lease from its leader".into(),
     };
     let mut conditions = vec![Condition {
         kind: "Ready".into(),

@@ -180,7 +180,7 @@ pub(super) fn object_intents(app: &ResolvedApp) -> Vec<IntentView> {
     let view = |((object, digest), services): ((ObjectName, Digest), BTreeSet<&str>)| IntentView {
         field: object.to_string(),
         value: format!("content {}", digest.short()),
-        effect: format!("travels with {}", Vec::from_iter(services).join(", ")),
+        effect: format!("propagated with {}", Vec::from_iter(services).join(", ")),
     };
     services_of.into_iter().map(view).collect()
 }

@@ -124,7 +124,10 @@ impl MemberFleet {
             let unjudged = clusters.len().saturating_sub(survey.known as usize);
             survey.warnings.extend(warnings);
             survey.warnings.extend((unjudged > 0).then(|| {
-                format!("{unjudged} more clusters are left out: without a hub, only this agent's neighbours are judged")
+                format!(
+                    "{unjudged} more clusters are left out: without a hub, only this agent's neighbours are \
+                    checked"
+                )
             }));
         }
         Ok(survey)
@@ -132,16 +135,18 @@ impl MemberFleet {
 
     async fn ask_about_nodes(&self, cluster: &ClusterName, question: NodeQuestion) -> LeadAnswer {
         let Some(lead) = self.find_lead(cluster).await else {
-            return LeadAnswer::Silent("its cluster has no lead".to_owned());
+            return LeadAnswer::Silent("its cluster has no leader".to_owned());
         };
         match self.inspect_node(lead, InspectRequest::JudgeNodes(Box::new(question))).await {
             Ok(bytes) => serde_json::from_slice(&bytes).map_or_else(
-                |error| LeadAnswer::Unable(format!("the answer of its lead cannot be read: {error}")),
+                |error| LeadAnswer::Unable(format!("the answer of its leader cannot be read: {error}")),
                 LeadAnswer::Nodes,
             ),
-            Err(InspectError::Refused(why)) => LeadAnswer::Unable(format!("its lead judges no node: {why}")),
+            Err(InspectError::Refused(why)) => {
+                LeadAnswer::Unable(format!("its leader evaluated no node: {why}"))
+            }
             Err(InspectError::Unreachable(why)) => {
-                LeadAnswer::Silent(format!("its lead does not answer: {why}"))
+                LeadAnswer::Silent(format!("its leader does not answer: {why}"))
             }
         }
     }

@@ -20,9 +20,9 @@ impl MemberFleet {
         let object = Some(format!("cluster/{cluster}"));
         // `why` completes the sentence "the lead of cluster X …".
         let unreachable = |why: String| {
-            let message = format!("the lead of cluster {cluster} {why}");
+            let message = format!("the leader of cluster {cluster} {why}");
             let next =
-                "ask again when `codeco get clusters` shows a lead; moves that have begun will continue";
+                "ask again when `codeco get clusters` shows a leader; moves that have begun will continue";
             error(503, codes::NODE_UNREACHABLE, object.clone(), message, next)
         };
         self.refer_to_cluster(&Filter { cluster: Some(cluster.clone()), ..Filter::default() }).await?;

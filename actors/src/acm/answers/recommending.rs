@@ -94,7 +94,7 @@ impl MemberFleet {
             });
             if let Err(why) = joined {
                 warnings
-                    .push(format!("the lead of cluster {cluster}: {why}: its measurements may be missing"));
+                    .push(format!("the leader of cluster {cluster}: {why}: its measurements may be missing"));
             }
         }
         profiles

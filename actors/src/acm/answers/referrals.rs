@@ -75,7 +75,7 @@ impl MemberFleet {
         let agent = self.agent_to_ask(&node).await;
         let (message, next) = match &agent {
             _ if node.status == NodeStatus::Unknown => {
-                (format!("node {name} is not heard"), "ask again when `codeco get nodes` shows it Ready")
+                (format!("node {name} is unreachable"), "ask again when `codeco get nodes` shows it Ready")
             }
             Some(agent) => (
                 format!("{rule} at {}", agent.server),

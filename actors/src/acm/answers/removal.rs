@@ -13,9 +13,9 @@ use super::referrals::TakenFrom;
 
 /// The refusal for a node that is silent, and not declared dead. The failure detector declares nobody dead while it
 /// hears nobody at all, so that a member that is cut off removes no node.
-const NOT_DEAD_YET: &str = "is not heard, but does not count as dead yet";
-const NOT_DEAD_YET_HINT: &str = "try again in a minute; a member that hears no other may itself be cut off, and counts \
-                                 nobody as dead; nothing was changed";
+const NOT_DEAD_YET: &str = "is unreachable, but not yet declared dead";
+const NOT_DEAD_YET_HINT: &str = "try again in a minute; a member that reaches no other may itself be cut off, \
+    so it declares none dead; nothing was changed";
 
 impl MemberFleet {
     /// Asks a node to leave. The node checks that it has no copies left and announces its departure, so that
@@ -24,7 +24,7 @@ impl MemberFleet {
         let (id, name) = self.find_node_for(&format!("{cluster}/{node}"), TakenFrom::OwnCluster).await?;
         let object = Some(format!("node/{name}"));
         if let Some(why) = majority_loss(&self.voters_of(cluster), id) {
-            let next = "`codeco get clusters` shows who votes: let the lead add another voter first, or add a node; \
+            let next = "`codeco get clusters` shows who votes: let the leader add another voter first, or add a node; \
                         nothing was changed";
             return Err(error(409, codes::NODE_NOT_LEFT, object, format!("node {name}: {why}"), next));
         }
@@ -71,8 +71,8 @@ impl MemberFleet {
             });
         }
         let lead = self.lead_of(cluster).ok_or_else(|| {
-            let why = format!("no lead of cluster {cluster} is known");
-            refused(why, "ask again when `codeco get clusters` shows a lead; nothing was changed")
+            let why = format!("no leader of cluster {cluster} is known");
+            refused(why, "ask again when `codeco get clusters` shows a leader; nothing was changed")
         })?;
         match self.inspect_node(lead, InspectRequest::Unenrol { node: id, forced }).await {
             Ok(_) => {}
@@ -86,8 +86,8 @@ impl MemberFleet {
                 return Err(refused(why, next));
             }
             Err(InspectError::Unreachable(why)) => {
-                let next = "only the lead can remove the node; it is safe to retry";
-                let message = format!("the lead of cluster {cluster} {why}");
+                let next = "only the leader can remove the node; it is safe to retry";
+                let message = format!("the leader of cluster {cluster} {why}");
                 return Err(error(503, codes::NODE_UNREACHABLE, object, message, next));
             }
         }
@@ -220,7 +220,8 @@ fn majority_loss(voters: &[(MemberId, bool)], member: MemberId) -> Option<String
     let remaining = voters.iter().filter(|(voter, alive)| *alive && *voter != member).count();
     (2 * remaining <= voters.len()).then(|| {
         format!(
-            "it votes for the lead of its cluster, and the {remaining} of {} voters that would be left are no majority",
+            "it votes for the leader of its cluster, and the {remaining} of {} voters that would be left are \
+             not a quorum",
             voters.len()
         )
     })

@@ -66,6 +66,10 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
         }
         if main.is_none() {
             mark_unknown_cluster(copies, &mut row);
+        } else if row.phase == ReplicaPhase::Lost
+            && row.cluster.as_ref().is_some_and(|cluster| copies.unknown_clusters.contains(cluster))
+        {
+            row.reason = Some(StatusReason::ClusterUnreachable);
         }
         mark_sources(snapshot, replica, &mut row);
         if let Some(copy) = main.filter(|_| row.ready && snapshot.lacks_source_reports()) {
@@ -405,7 +409,9 @@ fn copy_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32, copy: &Co
         ReplicaPhase::Starting if state.message.is_some() => {
             start_failure_in(&row.message).or(Some(StatusReason::NotReady))
         }
-        _ => start_failure_in(&row.message),
+        _ => start_failure_in(&row.message).or(copy.next.map(|next| {
+            if next.restarts > 0 { StatusReason::CrashLoop } else { StatusReason::NextCopyStarting }
+        })),
     };
     if let (false, Some(why)) = (silent, &copy.tracking_failure) {
         row.message = join(&format!("its node cannot track its state: {why}"), &row.message);

@@ -61,7 +61,7 @@ impl ScalerNews {
     pub(super) fn condition(&self, app: &App) -> Option<Condition> {
         let places = ScaledPlaces::of(app)?;
         let (status, reason, message) = match self.problem_in(&places) {
-            None => (ConditionStatus::True, "NoProblem".to_owned(), "no lead tells of a problem".to_owned()),
+            None => (ConditionStatus::True, "NoProblem".to_owned(), "no leader reports a problem".to_owned()),
             Some(ScalingProblem { reason, message }) => {
                 (ConditionStatus::False, format!("{reason:?}"), message)
             }
@@ -140,9 +140,9 @@ impl MemberFleet {
 
     async fn scalers_of(&self, cluster: ClusterName, query: ScalersQuery) -> Result<Vec<ScalerView>, String> {
         let missing = |why: &dyn std::fmt::Display| format!("cluster {cluster} is not included: {why}");
-        let lead = self.find_lead(&cluster).await.ok_or_else(|| missing(&"it has no lead"))?;
+        let lead = self.find_lead(&cluster).await.ok_or_else(|| missing(&"it has no leader"))?;
         let answer = self.inspect_node(lead, InspectRequest::Scalers(query)).await;
-        let answer = answer.map_err(|error| missing(&format!("its lead: {error}")))?;
+        let answer = answer.map_err(|error| missing(&format!("its leader: {error}")))?;
         let mut views: Vec<ScalerView> = serde_json::from_slice(&answer).map_err(|error| missing(&error))?;
         views.retain(|view| view.cluster == cluster);
         Ok(views)

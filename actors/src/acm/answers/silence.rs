@@ -39,13 +39,14 @@ impl MemberFleet {
             let is_heard = self.member.shared_state.own.cluster() == Some(cluster)
                 || nodes.iter().any(|node| node.cluster == *cluster);
             if is_heard || filter.node.is_some() {
-                warnings.extend(silent.iter().map(|node| format!("node {cluster}/{} is silent", node.name)));
+                warnings
+                    .extend(silent.iter().map(|node| format!("node {cluster}/{} is unreachable", node.name)));
             } else {
                 whole.push(cluster.as_str());
             }
         }
         if !whole.is_empty() {
-            warnings.insert(0, format!("{} silent", clusters_are(&whole)));
+            warnings.insert(0, format!("{} unreachable", clusters_are(&whole)));
         }
         warnings
     }

@@ -13,6 +13,7 @@ use codeco_protocol::compat::sentences::tracking_failure;
 use codeco_protocol::gossip::ReplicaFact;
 use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_protocol::wire::{self, WireMessage};
+use codeco_protocol::workload::NextCopy;
 use serde::{Deserialize, Serialize};
 
 use super::copies::source_names;
@@ -61,6 +62,9 @@ pub(super) struct SiteNode {
     /// The state of each of those sources. Agents of 0.3.0 report none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) source_states: BTreeMap<String, SourceStatus>,
+    /// The new copies that start beside old ones, by the name of the replica.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) next_copies: BTreeMap<String, NextCopy>,
     /// These travel in [`SitePage::copies`].
     #[serde(skip)]
     pub(super) copies: Vec<ReplicaFact>,
@@ -136,6 +140,10 @@ pub(in crate::acm) fn site_page(
             api: api_address(view),
             homes: view.apps().map(|app| app.epoch.owner).collect(),
             tracking_failure: view.member().and_then(|member| tracking_failure(member.not_ready.as_deref()?)),
+            next_copies: view
+                .replicas()
+                .filter_map(|fact| Some((fact.replica.to_string(), view.next_copy(&fact.replica)?)))
+                .collect(),
             sources: view
                 .replicas()
                 .map(|fact| (fact.replica.to_string(), source_names(view, &fact.replica)))

@@ -58,20 +58,20 @@ fn cluster_finding(cluster: &ClusterView) -> Option<CheckView> {
             return maintenance_finding(&cluster.conditions, place);
         }
         (ClusterStatus::Unknown, _) => (
-            "none of its nodes is heard",
+            "none of its nodes is reachable",
             format!(
                 "if it is only cut off, it keeps deciding by itself; if it is gone for good: `codeco cluster forget {name}`"
             ),
         ),
         // Term 0: no lead of this cluster has ever been seen.
         (_, 0) => (
-            "no lead has been seen: nothing is placed there",
+            "no leader has been seen: nothing is placed there",
             format!(
                 "if it is new, one node must join with `codeco token create --cluster {name} --founds`; {replace_hint}"
             ),
         ),
         _ => (
-            "its lead is not heard",
+            "its leader is unreachable",
             format!(
                 "if it is only cut off, it keeps deciding by itself; {replace_hint}; if the whole cluster is gone: `codeco cluster forget {name}`"
             ),

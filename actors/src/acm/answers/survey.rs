@@ -297,7 +297,7 @@ impl MemberFleet {
         if let Some(wanted) =
             wanted.filter(|wanted| warnings.is_empty() && self.is_unreported(&survey, wanted))
         {
-            warnings.push(format!("cluster {wanted} is unknown without a hub: no agent has heard of it"));
+            warnings.push(format!("cluster {wanted} is unknown without a hub: no agent knows it"));
         }
         (nodes, warnings)
     }

@@ -33,7 +33,7 @@ impl Places {
         }
         let node = key.strip_prefix(cluster)?.strip_prefix('/').filter(|_| !self.nodes.contains(key))?;
         let neighbours = self.nodes.iter().filter_map(|known| known.strip_prefix(cluster)?.strip_prefix('/'));
-        Some(format!("no node {node} of {cluster} is heard here{}", suggestion(node, neighbours)))
+        Some(format!("no node {node} of {cluster} is known here{}", suggestion(node, neighbours)))
     }
 
     fn warnings(&self, placement: &Placement) -> Vec<String> {
@@ -119,7 +119,7 @@ mod tests {
             ),
             [
                 r#"placement.values.edge1: no cluster is known here by the name edge1; did you mean "edge-1"?"#,
-                r#"placement.services.s.values.edge-1/node1: no node node1 of edge-1 is heard here; did you mean "node-1"?"#,
+                r#"placement.services.s.values.edge-1/node1: no node node1 of edge-1 is known here; did you mean "node-1"?"#,
                 "placement.services.s.values.hall/node-1: no cluster is known here by the name hall",
             ]
         );

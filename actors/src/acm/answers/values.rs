@@ -61,7 +61,7 @@ impl MemberFleet {
         };
         let services = &app.spec.services;
         if services.len() > SURVEYED_SERVICES_MAX {
-            warnings.push(format!("portability is judged for the first {SURVEYED_SERVICES_MAX} services"));
+            warnings.push(format!("portability is checked for the first {SURVEYED_SERVICES_MAX} services"));
         }
         let surveys = services.iter().take(SURVEYED_SERVICES_MAX).map(|it| self.portability(&app, &it.name));
         let mut surveys = join_all(surveys).await.into_iter();

@@ -79,8 +79,8 @@ fn step(reason: StatusReason) -> &'static str {
             "read the log, check that the readiness probe tests the right port and path, and apply a fixed version"
         }
         R::NodeUnreachable => {
-            "check the node's power, network and agent. The replica moves automatically, unless its data or `each: node` \
-             ties it to the node; if the node is gone for good, remove it with `codeco node forget`"
+            "check the node's power, network and agent, or remove it with `codeco node forget` if it is gone for \
+             good. The replica moves only if its cluster has a leader and another node suits it"
         }
         R::NotReported => "check the node's agent with `codeco doctor`",
         R::StillStopping => {
@@ -94,7 +94,10 @@ fn step(reason: StatusReason) -> &'static str {
         R::SourceUnavailable => "connect a matching device or stream, or free one that another replica holds",
         R::InsufficientCapacity => "lower its requests, remove other work, or add a node",
         R::LinkFull => "lower the channel's bandwidth, make it BESTEFFORT, or remove other ASSURED channels",
-        R::NodeCordoned => "run `codeco uncordon` for the node when its maintenance is over, or add a node",
+        R::NodeCordoned => {
+            "if a cordoned node suits it, run `codeco uncordon` for that node after its maintenance; otherwise \
+             correct its selectors or add a node"
+        }
         R::NoMatchingNode => {
             "correct the selectors or requirements in its manifest, or label a node to match them"
         }
@@ -116,13 +119,14 @@ fn step(reason: StatusReason) -> &'static str {
         }
         R::ReplacementBlocked => "add or free a node that can run the new copy, or undo the change",
         R::RolledBack => {
-            "the previous version runs again; compare it with the failed one, and apply a fixed version"
+            "the previous version is running again; compare it with the failed one, and apply a fixed version"
         }
         R::ScalingImpaired => "fix the autoscaler's signal, or add capacity for its replicas",
         R::Unschedulable
         | R::Scheduling
         | R::WaitingForWave
         | R::Deferred
+        | R::NextCopyStarting
         | R::ReportedByLeader
         | R::Other => {
             "see why each cluster and node is ruled out, and change the manifest or the nodes accordingly"
@@ -141,12 +145,9 @@ pub(super) fn advise(
     let step = step(problem.cause.unwrap_or(problem.reason));
     let next = match (problem.reason, object) {
         (StatusReason::RolloutStopped, Some(object)) => revert_in_object(object),
-        // After a rollback, the previous version is the one that has failed.
+        // This version has run before, so the previous one may be no better.
         (StatusReason::RolloutStopped, None) if state.rollback.is_some() => {
-            format!(
-                "{step}; this was a rollback, so choose another version from `{}`",
-                commands.on_app("history")
-            )
+            format!("{step}; or choose a version that worked from `{}`", commands.on_app("history"))
         }
         (StatusReason::RolloutStopped, None) => {
             format!("{step}; or roll back with `{}`", commands.on_app("rollback"))

@@ -156,7 +156,13 @@ fn silent_clusters(scene: &Scene<'_>) -> Option<Attention> {
     let next = "check the site's power and network; a site that is only cut off keeps running by itself, and one that \
                 is gone for good is removed with `codeco cluster forget`";
     let is_silent = |state: &ClusterState| state.health == ClusterHealth::Silent;
-    cluster_entry(scene, AttentionCause::ClustersSilent, is_silent, ["is not heard", "are not heard"], next)
+    cluster_entry(
+        scene,
+        AttentionCause::ClustersSilent,
+        is_silent,
+        ["is unreachable", "are unreachable"],
+        next,
+    )
 }
 
 /// Returns the entry for the clusters that an agent has asked in vain.
@@ -172,7 +178,7 @@ fn leaderless_clusters(scene: &Scene<'_>) -> Option<Attention> {
     let next = "an election takes seconds; if none ends, bring most of the voters back, or name a new one with \
                 `codeco electorate replace`";
     let has_no_lead = |state: &ClusterState| state.trouble == Some(ClusterTrouble::NoLead);
-    cluster_entry(scene, AttentionCause::NoLead, has_no_lead, ["has no lead", "have no lead"], next)
+    cluster_entry(scene, AttentionCause::NoLead, has_no_lead, ["has no leader", "have no leader"], next)
 }
 
 fn braked_clusters(scene: &Scene<'_>) -> Option<Attention> {
@@ -214,7 +220,7 @@ fn nodes(scene: &Scene<'_>) -> Vec<Attention> {
         AttentionCause::NodesDown,
         |state| state.status == NodeStatus::Unknown,
         node_trouble,
-        "are not heard",
+        "are unreachable",
         "check the machine, its network and its agent; if it is gone for good, remove it with `codeco node forget`",
     );
     let not_ready = group(
@@ -222,14 +228,14 @@ fn nodes(scene: &Scene<'_>) -> Vec<Attention> {
         |state| !state.is_starting && !matches!(state.status, NodeStatus::Ready | NodeStatus::Unknown),
         node_trouble,
         "are not ready",
-        "read the node's conditions, and run `codeco doctor`, which names the cause and its cure",
+        "read the node's conditions, and run `codeco doctor`, which names the cause and the fix",
     );
     let expiring = group(
         AttentionCause::CertificatesExpiring,
         |state| state.is_certificate_due,
         |_, _| "has a certificate that ends within four hours".to_owned(),
         "have certificates that end within four hours",
-        "a node renews its certificate at a hub or at its lead: `codeco doctor` says why it cannot",
+        "a node renews its certificate at a hub or at its leader: `codeco doctor` says why it cannot",
     );
     [down, not_ready, expiring].into_iter().flatten().collect()
 }
@@ -238,9 +244,9 @@ fn silent_hubs(scene: &Scene<'_>) -> Option<Attention> {
     let rows: Vec<_> = scene.hubs.iter().filter(|row| !row.state.is_heard).collect();
     let name = rows.first()?.key;
     let message = if rows.len() == 1 {
-        format!("{} is not heard", hub_name(name))
+        format!("{} is unreachable", hub_name(name))
     } else {
-        format!("{} hubs are not heard", rows.len())
+        format!("{} hubs are unreachable", rows.len())
     };
     let next = "start the hub again, or check the network to it; meanwhile the clusters keep running and deciding, but \
                 its applications cannot be changed";

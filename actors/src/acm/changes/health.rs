@@ -133,7 +133,8 @@ fn rollback_of(view: &AppView, circumstances: &Circumstances<'_>) -> Option<Roll
 /// Returns the failure that a copy shows, as opposed to being slow.
 fn failure_of(row: &ReplicaView) -> Option<StatusReason> {
     match (row.phase, row.reason) {
-        (_, Some(StatusReason::ImageUnavailable | StatusReason::CannotStart)) => row.reason,
+        (_, Some(StatusReason::ImageUnavailable | StatusReason::CannotStart))
+        | (ReplicaPhase::Running, Some(StatusReason::CrashLoop)) => row.reason,
         (ReplicaPhase::Failed, _) => Some(StatusReason::ReplicaFailed),
         (ReplicaPhase::Starting, _) if row.restarts > 0 => Some(StatusReason::CrashLoop),
         _ => None,
@@ -205,6 +206,12 @@ impl<'a> Assessment<'a> {
             && self.rows.iter().any(|row| row.ready && self.circumstances.lineage.is_outdated(row))
     }
 
+    /// Returns `true` for a new copy that is not ready, or for the old copy that reports one on its node.
+    fn shows_unready_new_copy(&self, row: &ReplicaView) -> bool {
+        let has_next = matches!(row.reason, Some(StatusReason::CrashLoop | StatusReason::NextCopyStarting));
+        self.is_unready_new_copy(row) || (row.ready && has_next)
+    }
+
     fn is_unready_new_copy(&self, row: &ReplicaView) -> bool {
         !row.ready
             && row.generation.is_some()
@@ -220,13 +227,12 @@ impl<'a> Assessment<'a> {
         for service in services {
             let waves = in_waves().find(|rollout| rollout.service == *service);
             let own = self.rows.iter().filter(|row| row.service == *service);
-            let copy =
-                own.filter(|row| self.is_unready_new_copy(row)).max_by_key(|row| failure_of(row).is_some());
+            let copy = own
+                .filter(|row| self.shows_unready_new_copy(row))
+                .max_by_key(|row| failure_of(row).is_some());
             // The home counts a version as stalled after seconds, but a slow start is no failure yet.
-            let grace = match copy {
-                Some(row) if waves.is_none() && failure_of(row).is_none() => starting_grace(row),
-                _ => Micros::ZERO,
-            };
+            let is_slow = waves.is_none() && copy.is_some_and(|row| failure_of(row).is_none());
+            let grace = if is_slow { STARTING } else { Micros::ZERO };
             if self.has_lasted(StatusReason::RolloutStopped, Some(service), grace) {
                 let copy = copy.map(|row| (row, failure_of(row).unwrap_or(StatusReason::NotReady)));
                 self.problems.push(problems::stopped_rollout(&self.key, service, waves, copy));
@@ -331,8 +337,13 @@ impl<'a> Assessment<'a> {
             (P::Pending, _) if row.cluster.is_none() && origin == Origin::Backup => {
                 return Some(R::HomeUnreachable);
             }
+            // A backup does not tell a job that waits for a node from one that waits for its time.
+            (P::Reserving, _) if origin == Origin::Backup && self.view.job_kind(&row.service).is_some() => {
+                return Some(R::HomeUnreachable);
+            }
             (P::Lost | P::Unknown, _) if hearing == Hearing::Leaderless => {
-                let is_lost = self.has_lasted(R::NodeUnreachable, Some(&row.service), UNREPORTED);
+                let is_lost = Micros::from_millis(row.age_ms) >= UNREPORTED
+                    || self.has_lasted(R::NodeUnreachable, Some(&row.service), UNREPORTED);
                 return Some(if is_lost { R::NodeUnreachable } else { R::NoLeader });
             }
             (P::Lost, _) => return Some(R::NodeUnreachable),
@@ -348,6 +359,7 @@ impl<'a> Assessment<'a> {
             (P::Pending, Some(R::Scheduling)) | (P::Reserving, _) => (R::Unschedulable, PLACING),
             (P::Pending, reason) => (reason.unwrap_or(R::Unschedulable), REFUSED),
             (P::Unknown, _) => (R::NotReported, UNREPORTED),
+            (P::Starting, Some(R::ReportedByLeader)) => (R::NotReported, PLACING),
             (P::Stopping, _) => (R::StillStopping, STARTING),
             (P::Starting | P::Running | P::Finished, _) => {
                 (failure_of(row).unwrap_or(R::NotReady), starting_grace(row))
@@ -376,7 +388,7 @@ impl<'a> Assessment<'a> {
             }
             let is_slow_successor = |other: &ReplicaView| {
                 (&other.service, other.index) == (&row.service, row.index)
-                    && self.is_unready_new_copy(other)
+                    && self.shows_unready_new_copy(other)
                     && failure_of(other).is_none()
             };
             let is_blocked = lineage.blocked.contains(&(row.service.clone(), row.index))

@@ -46,6 +46,7 @@ pub(super) use reading::Reading;
 pub(super) use report::{ClusterQuery, ClusterReport};
 pub(super) use shared::Changes;
 pub use shared::change_metrics;
+pub(in crate::acm) use shared::ready_replicas;
 pub(super) use states::{
     AppKey, AppState, ClusterState, ClusterTrouble, Dated, Figures, HubState, NodeKey, NodeState, ReplicaKey,
     ReplicaState, Upkeep,

@@ -145,7 +145,7 @@ impl ChangeLog {
     fn warnings_about(&self, at: Option<WallTime>, histories: &[&dyn History]) -> Vec<String> {
         let name = &self.keeper.name;
         let Some(at) = at else {
-            let started = format!("{name} has just begun to listen, and may not have heard every member yet");
+            let started = format!("{name} has just started, and may not know every member yet");
             let is_incomplete = self.is_catching_up && self.awaited() > 0;
             return is_incomplete.then_some(started).into_iter().chain(self.warnings.clone()).collect();
         };

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use codeco_api::feed::STREAMS_MAX;
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::process::{Member, Metric, catalog};
+use codeco_protocol::api::AppHealth;
 use codeco_protocol::ids::{AppName, Namespace};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use parking_lot::{Mutex, MutexGuard};
@@ -107,6 +108,19 @@ impl Changes {
         let (order, at) = self.orders.lock().remove(key)?;
         (boot_now().since(at) <= ORDER_LIFE).then_some(order)
     }
+}
+
+/// Returns the ready replicas of the member's own applications, by namespace and name; `None` where the health is
+/// unknown. It is empty while the member keeps no change log.
+pub(in crate::acm) fn ready_replicas(member: &Member) -> BTreeMap<(String, String), Option<u32>> {
+    let changes = Changes::of(member);
+    let log = changes.log();
+    let own = log.apps.iter().filter(|row| row.state.home.is_none() && changes.is_kept());
+    own.map(|row| {
+        let ready = (app_health(&row) != AppHealth::Unknown).then_some(row.state.ready);
+        ((row.key.namespace.to_string(), row.key.name.to_string()), ready)
+    })
+    .collect()
 }
 
 /// Returns the metrics of a member's change log, with the health of its own applications.

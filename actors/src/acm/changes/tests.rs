@@ -276,7 +276,7 @@ fn restart_is_a_gap_that_logs_no_false_failure_and_keeps_the_time_of_a_true_one(
 
     member.log.end_catching_up();
     member.set_cluster(120, 1, Silent);
-    assert_eq!(member.messages()[0], "cluster c-1 is not heard");
+    assert_eq!(member.messages()[0], "cluster c-1 is unreachable");
     let summary = member.summary_at(None);
     let since: Vec<_> = summary.clusters.iter().map(|cell| cell.since.unwrap().0).collect();
     assert_eq!(since, [20, 120, 30]);
@@ -307,7 +307,7 @@ fn burst_of_applications_pushes_out_no_change_of_a_cluster_and_says_what_it_has_
     }
     let mut member = Member::start(folder.path(), 200);
     assert_eq!(member.summary_at(None).counts.apps, 100);
-    assert_eq!(member.messages().last().unwrap(), "cluster c-0 is not heard");
+    assert_eq!(member.messages().last().unwrap(), "cluster c-0 is unreachable");
     let past = member.summary_at(Some(25));
     assert_eq!(past.history_since, Some(WallTime(10)));
     assert!(past.warnings[0].starts_with("the log of apps no longer reaches back"), "{:?}", past.warnings);

@@ -68,17 +68,17 @@ pub(super) fn hub_name(name: &str) -> String {
 pub(super) fn cluster_trouble(state: &ClusterState) -> Option<String> {
     Some(match (state.health, state.trouble) {
         (ClusterHealth::Well, _) => return None,
-        (ClusterHealth::Silent, _) => "is not heard".to_owned(),
+        (ClusterHealth::Silent, _) => "is unreachable".to_owned(),
         (ClusterHealth::Unknown, _) => "gives no answer to this member".to_owned(),
         (_, Some(ClusterTrouble::Starting)) => "is starting".to_owned(),
-        (_, Some(ClusterTrouble::NoLead)) => "has no lead".to_owned(),
+        (_, Some(ClusterTrouble::NoLead)) => "has no leader".to_owned(),
         (_, Some(ClusterTrouble::Braked)) => {
-            "has engaged its brake, because most nodes are missing".to_owned()
+            "has opened its circuit breaker, because most nodes are unreachable".to_owned()
         }
         _ if state.nodes_ready < state.nodes => {
             format!("has {} of {} ready", state.nodes_ready, counted(state.nodes, "node"))
         }
-        _ => "has a lead that still waits for reports of its nodes".to_owned(),
+        _ => "has a leader that still waits for reports of its nodes".to_owned(),
     })
 }
 
@@ -99,18 +99,18 @@ pub(super) fn of_cluster(name: &ClusterName, step: &Step<'_, ClusterState>) -> O
     let health = match trouble {
         _ if (before.health, before.trouble) == (after.health, after.trouble) => None,
         Some(rest) => Some(tell(Warning, &rest)),
-        None if was_unheard => Some(tell(Normal, "is heard again")),
+        None if was_unheard => Some(tell(Normal, "is reachable again")),
         None if is_starting(after) => None,
         None if is_starting(before) => Some(tell(Normal, "is ready")),
-        None => Some(tell(Normal, "is well again")),
+        None => Some(tell(Normal, "is healthy again")),
     };
     let is_released = before.trouble == Some(ClusterTrouble::Braked)
         && matches!(after.trouble, None | Some(ClusterTrouble::Nodes))
         && matches!(after.health, ClusterHealth::Well | ClusterHealth::Degraded);
-    let brake = is_released.then(|| tell(Normal, "has released its brake"));
+    let brake = is_released.then(|| tell(Normal, "has closed its circuit breaker"));
     let lead =
         before.lead.as_ref().zip(after.lead.as_ref()).filter(|(old, new)| old != new).map(|(old, new)| {
-            let message = format!("{new} is the new lead of cluster {name}");
+            let message = format!("{new} is the new leader of cluster {name}");
             Telling::new(Normal, Some(old.to_string()), new.as_str(), message)
         });
     let drain = match (before.drained_since, after.drained_since) {
@@ -127,7 +127,7 @@ pub(super) fn of_cluster(name: &ClusterName, step: &Step<'_, ClusterState>) -> O
             Normal,
             Some(old.to_string()),
             new,
-            format!("the lead of cluster {name} runs version {new}"),
+            format!("the leader of cluster {name} runs version {new}"),
         )
     });
     join([health, brake, lead, drain, version])
@@ -137,8 +137,8 @@ pub(super) fn of_cluster(name: &ClusterName, step: &Step<'_, ClusterState>) -> O
 pub(super) fn node_trouble(state: &NodeState, tense: Tense) -> String {
     // The reason changes without a record.
     match (state.status, state.reason.as_ref().filter(|_| tense == Tense::Present)) {
-        (NodeStatus::Unknown, _) => "is not heard".to_owned(),
-        (NodeStatus::CutOff, _) => "hears no other node of its cluster".to_owned(),
+        (NodeStatus::Unknown, _) => "is unreachable".to_owned(),
+        (NodeStatus::CutOff, _) => "cannot reach any other node of its cluster".to_owned(),
         (_, Some(reason)) => format!("is not ready: {reason}"),
         (_, None) => "is not ready".to_owned(),
     }
@@ -178,8 +178,8 @@ pub(super) fn of_hub(name: &str, step: &Step<'_, HubState>) -> Option<Telling> {
     let from = step.before.map(|before| state(before).to_owned());
     let Some(after) = step.after else { return Some(Telling::gone(from, format!("{name} is removed"))) };
     let (kind, rest) = match (step.before.map(|before| before.is_heard), after.is_heard) {
-        (None | Some(true), false) => (Warning, "is not heard"),
-        (Some(false), true) => (Normal, "is heard again"),
+        (None | Some(true), false) => (Warning, "is unreachable"),
+        (Some(false), true) => (Normal, "is reachable again"),
         _ => return None,
     };
     Some(Telling::new(kind, from, state(after), format!("{name} {rest}")))
@@ -276,11 +276,11 @@ pub(super) fn of_replica(key: &ReplicaKey, step: &Step<'_, ReplicaState>) -> Opt
         return has_run.then(|| Telling::gone(before.map(word), sentence("is gone from")));
     };
     let (kind, rest) = match (before, after.phase) {
-        (Some(P::Lost), P::Running) => (Normal, "is heard again on"),
+        (Some(P::Lost), P::Running) => (Normal, "is reachable again on"),
         (_, P::Running) => (Normal, "runs on"),
         (_, P::Finished) => (Normal, "has finished on"),
         (_, P::Failed) => (Warning, "has failed on"),
-        (Some(_), P::Lost) => (Warning, "is no longer heard on"),
+        (Some(_), P::Lost) => (Warning, "is no longer reachable on"),
         (Some(P::Running), P::Starting) => (Warning, "is no longer ready on"),
         _ => return None,
     };

@@ -99,12 +99,12 @@ fn of_ledger(ledger: &Ledger, now: BootTime) -> Vec<ActorFact> {
         [HeldPhase::Committed, HeldPhase::Reserved, HeldPhase::Stopping].map(count);
     let lease = match ledger.lease_until().since(now) {
         Micros::ZERO if ledger.is_in_touch(now) => "none is needed: the node rests".to_owned(),
-        Micros::ZERO => "none: no lead has granted one".to_owned(),
+        Micros::ZERO => "none: no leader has granted one".to_owned(),
         left => format!("{left} left"),
     };
     let admission = match ledger.maintenance() {
         Maintenance::Open if ledger.is_admitted() => "takes new replicas",
-        Maintenance::Open => "waits for a lead to admit it",
+        Maintenance::Open => "waits for a leader to admit it",
         Maintenance::Cordoned => "cordoned",
         Maintenance::Draining => "draining",
     };
@@ -136,11 +136,11 @@ impl Election {
     fn of(elector: &Elector, now: BootTime) -> Self {
         let office = elector.elected_lead().map(|lead| Office {
             role: if !elector.is_in_charge(now) {
-                "lead, but without a majority of the voters"
+                "leader, but without a quorum"
             } else if lead.is_ready() {
                 "lead"
             } else {
-                "new lead, which waits for the reports of its nodes"
+                "new leader, which waits for the reports of its nodes"
             },
             term: lead.term().number,
             nodes: lead.members().count(),

@@ -33,7 +33,9 @@ pub(super) async fn with_store<T: Send + 'static>(
 ) -> Result<T, String> {
     let store = member.parcels.clone();
     let result = tokio::task::spawn_blocking(move || call(&store)).await;
-    result.map_err(|error| error.to_string())?.map_err(|error| format!("the folder of parcels: {error}"))
+    result
+        .map_err(|error| error.to_string())?
+        .map_err(|error| format!("the object payload directory: {error}"))
 }
 
 /// Collects the ties of a claim. A core that does not answer adds none.
@@ -121,7 +123,7 @@ pub async fn fetch_from_lead(member: &Member, digest: Digest) -> Result<Parcel, 
     }
     let lead = member.fact().lead.filter(|lead| *lead != member.shared_state.own.id);
     let fetched = fetch_from(member, lead.ok_or("it is being fetched")?, digest).await;
-    let parcel = fetched.map_err(|why| format!("the lead {why}"))?;
+    let parcel = fetched.map_err(|why| format!("the leader {why}"))?;
     with_store(member, move |store| store.put(&parcel).map(|()| parcel)).await
 }
 

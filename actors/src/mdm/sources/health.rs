@@ -68,7 +68,7 @@ fn check_class(name: &str, report: &ClassReport) -> CheckView {
     let next = if report.left_out > 0 && report.problem.is_empty() {
         format!("narrow the class: a node lists at most {NODE_SOURCES_MAX} sources")
     } else {
-        "mend the cause, or narrow the class's `nodes`; no work follows an unknown source".to_owned()
+        "fix the cause, or narrow the class's `nodes`; no work follows an unknown source".to_owned()
     };
     let verdict = if is_well { Verdict::Ok } else { Verdict::Warning };
     let did = "looked at the last report of the class's connector";

@@ -402,7 +402,7 @@ pub(super) mod tests {
         assert_eq!(
             unanswered.update(later, state.unanswered_by_hubs(&asked)),
             Some(first),
-            "a lead is no hub"
+            "a leader is no hub"
         );
         state.answers.insert(Identity { role: Role::Hub, id: MemberId(9) }, lists);
         assert_eq!(unanswered.update(later, state.unanswered_by_hubs(&asked)), None);

@@ -322,7 +322,7 @@ impl Channels {
                 }
                 Dial::Failed(why) => down.push(format!("{}: {why}", host.agent.name)),
                 Dial::Pending if host.serving == Serving::Unheard && waited >= UNHEARD_DEADLINE => {
-                    down.push(format!("{} is not heard", host.agent.name));
+                    down.push(format!("{} is unreachable", host.agent.name));
                 }
                 Dial::Pending if host.serving == Serving::Ready && waited < NEARER_DEADLINE => {
                     awaited.push(rank);

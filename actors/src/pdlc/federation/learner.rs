@@ -185,7 +185,7 @@ impl Tending {
             parts.push(format!("trains once it has {EXAMPLES_MIN} examples"));
         }
         parts.extend(federation.trainer_fault.lock().as_ref().map(|why| format!("cannot train: {why}")));
-        parts.extend(federation.last_round.lock().as_ref().map(|end| format!("as summer: {end}")));
+        parts.extend(federation.last_round.lock().as_ref().map(|end| format!("as aggregator: {end}")));
         parts.join("; ")
     }
 }

@@ -95,6 +95,6 @@ pub async fn answer(
         {
             Ok(keeping::stored(member, name).await.unwrap_or_default())
         }
-        _ => Err("it does not know the sender as its lead, or as a voter".to_owned()),
+        _ => Err("it does not know the sender as its leader, or as a voter".to_owned()),
     }
 }

@@ -155,13 +155,13 @@ impl Scalers {
                 Waking::NotLeading
             }
         };
-        let elector = elector.ok_or("its lead is still starting")?;
+        let elector = elector.ok_or("its leader is still starting")?;
         let waking = ask(&elector, |elector, now, out| elector.command(now, out, order)).await;
         match waking.ok().flatten().unwrap_or(Waking::NotLeading) {
             Waking::PortClosed => {
                 Err(format!("port {port} of {to} is closed to {from}: declare it as a containerPort"))
             }
-            Waking::NotLeading => Err(format!("{to} is at zero, and its cluster's lead is taking over")),
+            Waking::NotLeading => Err(format!("{to} is at zero, and its cluster's leader is taking over")),
             Waking::UnderWay | Waking::AfterTakeover => Ok(()),
             Waking::Ordered => {
                 if let Some(track) = self.tracks.lock().get_mut(&key_of(&range)) {

@@ -138,8 +138,10 @@ impl Queries {
     }
 
     async fn ask(&self, query: String) -> Result<Vec<Series>, String> {
-        let server =
-            self.server.clone().ok_or("the lead's agent has no Prometheus; give all agents --prometheus")?;
+        let server = self
+            .server
+            .clone()
+            .ok_or("the leader's agent has no Prometheus; give all agents --prometheus")?;
         let turn = Arc::clone(&self.turns).acquire_owned().await;
         let asking = tokio::task::spawn_blocking(move || {
             let _turn = turn;

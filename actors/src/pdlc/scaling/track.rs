@@ -288,7 +288,7 @@ impl Track {
     fn shortage(&self, now: BootTime, range: &Range) -> Option<ScalingProblem> {
         let advice = format!("see `codeco explain app/{}`", range.app);
         if let Some(replica) = range.replicas.iter().find(|replica| replica.lacks_room) {
-            let message = format!("no node has room for {}-{}; {advice}", range.service, replica.index);
+            let message = format!("no node has capacity for {}-{}; {advice}", range.service, replica.index);
             return Some(ScalingFault::NoRoom.because(message));
         }
         let is_late = |life: &Life| match life {
@@ -396,7 +396,7 @@ mod tests {
         assert_eq!(bench.plainly(60, &Load::whole(15.0)), 2);
         assert_eq!(bench.track.order(&bench.range, 2), None);
         bench.range.asks_for_spares = true;
-        assert_eq!(bench.track.order(&bench.range, 2), Some(2), "the lead must stop asking");
+        assert_eq!(bench.track.order(&bench.range, 2), Some(2), "the leader must stop asking");
 
         bench.range.ceiling = 20;
         bench.range.asks_for_spares = false;

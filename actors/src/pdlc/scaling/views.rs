@@ -25,7 +25,7 @@ impl Scalers {
     /// This member has no cluster, or is not in charge of it.
     pub fn answer(&self, member: &Member, query: &ScalersQuery) -> Result<Vec<u8>, String> {
         let cluster = member.shared_state.own.cluster().ok_or("a hub scales nothing")?;
-        let ranges = self.complete_ranges().ok_or("it is still taking over, or no longer leads")?;
+        let ranges = self.complete_ranges().ok_or("it is still taking over, or is no longer the leader")?;
         serde_json::to_vec(&self.views(cluster, &ranges, query)).map_err(|error| error.to_string())
     }
 
@@ -57,12 +57,12 @@ impl Scalers {
         let mut found: Vec<String> = problems.by_ref().take(NAMED_MAX).collect();
         let unnamed = problems.count();
         found.extend((unnamed > 0).then(|| format!("and {unnamed} more")));
-        let method = "looked at the scalers of this lead";
+        let method = "looked at the scalers of this leader";
         if found.is_empty() {
             return Some(CheckView::new("scalers", Verdict::Ok, method, "none has a problem".to_owned()));
         }
         let check = CheckView::new("scalers", Verdict::Warning, method, found.join("; "));
-        Some(check.with_fix("`codeco explain app/NAME` has the cause; mend the signal, or make room"))
+        Some(check.with_fix("`codeco explain app/NAME` has the cause; fix the signal, or add capacity"))
     }
 
     /// Returns the metrics of all scalers.

@@ -74,7 +74,7 @@ pub fn receive_profiles(member: &Member, from: &Identity, bytes: &[u8]) -> Resul
         return Err(LEARNING_IS_OFF.to_owned());
     }
     if !may_share(member, from) {
-        return Err("profiles go only between a lead and its nodes, and from a lead to a hub".to_owned());
+        return Err("profiles go only between a leader and its nodes, and from a leader to a hub".to_owned());
     }
     let batch = ProfileBatch::from_bytes(bytes).map_err(|error| error.to_string())?;
     learner.join(member, &member.shared_state.name_of(from.id), &batch.profiles);

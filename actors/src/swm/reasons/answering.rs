@@ -80,7 +80,7 @@ pub async fn answer_choices(
             choices_of_lead(member, &copies).await
         }
         ChoicesRequest::OfLead(_) => {
-            return Err("only the nodes of its cluster may ask a lead this".to_owned());
+            return Err("only the nodes of its cluster may ask a leader this".to_owned());
         }
         // A site learns only of the decisions that have chosen it.
         ChoicesRequest::OfHome(copies) => choices_of_home(member, &copies, from.cluster()),
@@ -201,7 +201,7 @@ pub async fn judge_nodes(
     let judged = ask(elector, move |elector, now, _| {
         elector.elected_lead().map(|lead| lead.judge_nodes(now, &question))
     });
-    let nodes = judged.await.map_err(|error| error.to_string())?.ok_or("it no longer leads")??;
+    let nodes = judged.await.map_err(|error| error.to_string())?.ok_or("it is no longer the leader")??;
     serde_json::to_vec(&verdicts(nodes)).map_err(|error| error.to_string())
 }
 

@@ -189,7 +189,7 @@ fn of_each_decision(place: &Place, decisions: &[DecisionView]) -> Vec<Answer<Why
 
 fn unsurveyed(failure: &Failure) -> String {
     let why = &failure.body.message;
-    format!("the leads were not asked, so only recorded reasons are shown: {why}")
+    format!("the leaders were not asked, so only recorded reasons are shown: {why}")
 }
 
 /// Renders the filters that each place fails now, for one waiting replica of each service.

@@ -79,7 +79,7 @@ pub(super) fn run(arguments: &SimulateArgs, session: &mut Session<'_>) -> Result
         for (label, count) in lines {
             writeln!(session.stdout, "{count:>12}  {label}")?;
         }
-        writeln!(session.stdout, "{}, no promise broken; digest {digest}", counted(total, "seed"))?;
+        writeln!(session.stdout, "{}, no invariant violated; digest {digest}", counted(total, "seed"))?;
     }
     if missing.is_empty() || total < SEEDS_FOR_ALL_FAULTS {
         return Ok(());

@@ -79,6 +79,7 @@ export type StatusReason =
   | "Scheduling"
   | "WaitingForWave"
   | "Deferred"
+  | "NextCopyStarting"
   | "ReportedByLeader"
   | "Other";
 /**
@@ -4278,7 +4279,7 @@ export interface FleetRules {
    */
   private?: boolean;
   /**
-   * The channels that may lead out of the regions to which sources bind their services.
+   * The channels that may leave the regions to which sources bind their services.
    */
   releasedChannels?: ReleasedChannel[];
   /**
@@ -4360,7 +4361,7 @@ export interface Quota {
   replicas?: number | null;
 }
 /**
- * An admin's word that the channels from one service to another may lead out of the regions of their data.
+ * An admin's permission for the channels from one service to another to leave the regions of their data.
  */
 export interface ReleasedChannel {
   /**
@@ -4922,7 +4923,7 @@ export interface ClassDocumentList {
   warnings?: string[];
 }
 /**
- * A class of sources as it was written. It is valid.
+ * A valid source class, as it was written.
  */
 export interface ClassDocument {
   apiVersion: string;

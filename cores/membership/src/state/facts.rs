@@ -234,6 +234,12 @@ impl View {
         list
     }
 
+    /// Returns the new copy that starts beside the node's copy of `replica`, if there is one.
+    #[must_use]
+    pub fn next_copy(&self, replica: &ReplicaId) -> Option<codeco_protocol::workload::NextCopy> {
+        self.fields(&FactKey::Replica(replica.clone()))?.get().ok()?
+    }
+
     /// Returns the nodes that the member's cluster has removed lately, if the member leads it.
     #[must_use]
     pub fn forgotten_nodes(&self) -> Option<gossip::ForgottenNodes> {

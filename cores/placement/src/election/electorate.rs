@@ -62,10 +62,10 @@ pub enum ElectorateError {
     #[error("member {} is not a voter with that incarnation", .0.member.0)]
     NoVoter(Voter),
     /// The electorate already has the maximum number of voters.
-    #[error("the electorate has {VOTERS_MAX} voters already; remove one first")]
+    #[error("the cluster has {VOTERS_MAX} voters already; remove one first")]
     Full,
     /// No remaining voter could lead.
-    #[error("the electorate would have no voter that may lead; add another first")]
+    #[error("the cluster would have no voter that may become leader; add another first")]
     NoEligibleLead,
 }
 

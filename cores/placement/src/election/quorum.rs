@@ -15,7 +15,7 @@ use crate::rules::lease::NodeLease;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ChangeError {
     /// A majority has not yet stored this term's snapshot or the previous change.
-    #[error("a majority of the voters has not yet stored the previous change; try again")]
+    #[error("a quorum of voters has not yet stored the previous change; try again")]
     Uncommitted,
     /// The change itself is invalid.
     #[error(transparent)]

@@ -552,7 +552,7 @@ impl Home {
             Some(held) if held.shift == Shift::Leaves => cause_words::CLEANER_ELECTRICITY,
             Some(_) => cause_words::LEAVES_CLUSTER,
             None if entry.is_some_and(|entry| entry.wait == Wait::Crowded) => {
-                "job that does not wait for cleaner electricity, since others have claimed the room"
+                "job that does not wait for cleaner electricity, since others have claimed the capacity"
             }
             None if entry.is_some_and(|entry| entry.is_idle_spare()) => {
                 "spare, which starts when the load needs it"

@@ -142,7 +142,7 @@ impl Home {
                 entry.data = DataCluster::Left(cluster.clone());
             }
             entry.waiting =
-                Some(super::Unplaced::other(format!("cluster {cluster} has been silent for too long")));
+                Some(super::Unplaced::other(format!("cluster {cluster} has been unreachable for too long")));
         }
         out.push(HomeOutput::Note(HomeNote::ClusterLost(replica, cluster, fenced)));
     }

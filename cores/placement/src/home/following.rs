@@ -393,9 +393,7 @@ impl Home {
             Some(Stay::Settling(_)) => {
                 "it stays until the source in another cluster has been fresh for long enough"
             }
-            Some(Stay::BackOff(_)) => {
-                "it stays for now, because it has changed its cluster a short while ago"
-            }
+            Some(Stay::BackOff(_)) => "it stays for now, because it recently moved between clusters",
             Some(Stay::Brake(_)) => "it stays for now, because most copies have lost their sources at once",
             None => "it moves as soon as another cluster can take it",
         };

@@ -473,7 +473,7 @@ impl Home {
             if !recalled {
                 if entry.mandate.is_none() {
                     entry.waiting =
-                        Some(super::Unplaced::declined(&reason, format!("{cluster} gave it back: {reason}")));
+                        Some(super::Unplaced::declined(&reason, format!("{cluster} returned it: {reason}")));
                 }
                 if !overlooks_data {
                     entry.release_data(cluster, was_accepted);

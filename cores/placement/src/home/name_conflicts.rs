@@ -101,7 +101,9 @@ impl App {
                 && journal_may_lag
                 && entry.mandate.iter().chain(&entry.lost).all(|held| held.cluster != *cluster)
             {
-                return Some(format!("cluster {cluster} has a mandate for it that the home's journal lacks"));
+                return Some(format!(
+                    "cluster {cluster} has an assignment for it that the home's journal lacks"
+                ));
             }
         }
         let name_refusal = self.name_refused.as_ref().filter(|(_, until)| now < *until);

@@ -458,7 +458,7 @@ fn plan_change(
             (
                 None,
                 format!(
-                    "specification changed: replaced in place if that gives room, otherwise it stays; {explanation}"
+                    "specification changed: replaced in place if it then fits, otherwise it stays; {explanation}"
                 ),
             )
         }

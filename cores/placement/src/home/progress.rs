@@ -90,7 +90,7 @@ impl fmt::Display for RolloutWait {
                 "for a ready successor, because maxUnavailable forbids stopping first"
             }
             Self::Retry => "because the new version did not become ready; roll back, or retry with `codeco restart`",
-            Self::Room => "for a place that can take its successor",
+            Self::Room => "until a node can run the new copy",
             Self::Proof => "until the new version serves somewhere, because its selectors exclude this place",
             Self::Confirmation => "until its cluster confirms the rollback",
             Self::Run => "until its run has ended; `codeco restart` stops the run",
@@ -146,7 +146,7 @@ impl Progress {
             [] => None,
             [only] => Some(format!("{service}-{only} waits {reason}")),
             [first, others @ ..] => {
-                Some(format!("{service}-{first}, like {} more, waits {reason}", others.len()))
+                Some(format!("{service}-{first} (and {} more) waits {reason}", others.len()))
             }
         };
         self.waits_by_reason().into_iter().filter_map(describe).collect()

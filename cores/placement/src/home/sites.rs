@@ -129,7 +129,7 @@ impl Home {
                         .get(key)
                         .is_some_and(|r| r.lost.iter().any(|l| l.cluster == facts.name)) =>
                     {
-                        because("it has an older mandate, which must be returned first")
+                        because("it has an older assignment, which must be returned first")
                     }
                     _ if current_mandate
                         .is_some_and(|held| held.cluster == facts.name && held.follows_source()) =>

@@ -649,7 +649,7 @@ fn home_asks_a_new_lead_until_it_answers() {
     let offers = |sent: Vec<(MemberId, M)>| sent.iter().filter(|(_, m)| matches!(m, M::Offer { .. })).count();
     assert_eq!(offers(fixture.advance(Micros::from_secs(3))), 0, "a report is trusted for a while");
     fixture.terms.insert(EAST, 2);
-    assert_eq!(offers(fixture.feed_clusters()), 1, "the former lead's report may be stale");
+    assert_eq!(offers(fixture.feed_clusters()), 1, "the former leader's report may be stale");
     assert_eq!(offers(fixture.advance(Micros::from_millis(1_100))), 1, "and the answer may be lost");
     fixture.report_accepted(EAST, 0, 1);
     assert_eq!(offers(fixture.advance(Micros::from_secs(3))), 0);

@@ -258,7 +258,7 @@ impl<'a> Binder<'a> {
         };
         let id = &first.source.id;
         let Some(holder) = self.rivals(need, &first).next() else {
-            return format!("{class}/{id} may be held on a node that has not reported to this lead yet");
+            return format!("{class}/{id} may be held on a node that has not reported to this leader yet");
         };
         let holder = self.name_holder(holder);
         match suited.count() {

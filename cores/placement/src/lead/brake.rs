@@ -18,10 +18,10 @@ use crate::rules::brake::{BRAKE_WINDOW, BrakeChange, Missing};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BrakeError {
     /// The brake is not engaged.
-    #[error("its brake is not engaged")]
+    #[error("its circuit breaker is not open")]
     NotEngaged,
     /// This lead may not decide now.
-    #[error("this lead is not in charge now")]
+    #[error("this leader is not in charge now")]
     NotLeading,
 }
 
@@ -135,8 +135,8 @@ impl Lead {
                 &scale,
             );
             let why = format!(
-                "the brake is engaged: {silent} of {total} nodes went missing at once, and the replica waits for its node; \
-                 `codeco brake release {}` places it anew",
+                "the circuit breaker is open: {silent} of {total} nodes became unreachable at once, and the \
+                 replica waits for its node; `codeco brake release {}` reschedules it",
                 self.config.cluster
             );
             let mut decision = self.decision(&replica, ranking, None, None);

@@ -158,12 +158,19 @@ impl Lead {
     }
 }
 
+/// Returns a reason for each label of the replica's selector that a node lacks.
+pub(super) fn missing_labels<'a>(
+    request: &'a NodeRequest<'_>,
+    facts: &'a NodeFacts,
+) -> impl Iterator<Item = FilterReason> + 'a {
+    let missing = request.selector.iter().filter(|label| !has_labels(slice::from_ref(label), facts));
+    missing.map(|(key, value)| FilterReason::Label { key: key.clone(), value: value.clone() })
+}
+
 /// Returns the filters that the node's own properties fail, regardless of other copies.
 fn property_filters(request: &NodeRequest<'_>, facts: &NodeFacts) -> Vec<FilterReason> {
     let demands = &request.context.demands;
-    let missing = request.selector.iter().filter(|label| !has_labels(slice::from_ref(label), facts));
-    let mut failed: Vec<FilterReason> =
-        missing.map(|(key, value)| FilterReason::Label { key: key.clone(), value: value.clone() }).collect();
+    let mut failed: Vec<FilterReason> = missing_labels(request, facts).collect();
     failed.extend(facts.cordoned.then_some(FilterReason::Cordoned));
     failed.extend((request.fenced && facts.traits.unfenced).then_some(FilterReason::Unfenced));
     failed

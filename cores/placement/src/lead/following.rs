@@ -131,7 +131,7 @@ impl Lead {
             return;
         }
         for replica in self.displaced_holders() {
-            let reason = "its exclusive source was given to another copy while its node was silent";
+            let reason = "its exclusive source was given to another copy while its node was unreachable";
             self.drop_copy(now, &replica, reason.to_owned(), out);
         }
     }
@@ -371,12 +371,12 @@ impl Lead {
             (SourceHold::Brake, Some(brake)) => format!("{brake}, so it waits for its own"),
             (SourceHold::Settling, _) => "another source is fresh, but has not settled yet".to_owned(),
             (SourceHold::BackOff, _) => {
-                "it has changed its source a short while ago, or tried to, and pauses".to_owned()
+                "it recently changed its source, or tried to, and is backing off".to_owned()
             }
             (SourceHold::Data, _) => "no node that reaches its data has a fresh source for it".to_owned(),
             (SourceHold::Run, _) => "its run is left to end".to_owned(),
             (SourceHold::NoPlace | SourceHold::Brake | SourceHold::Other, _) => {
-                "no node of its cluster has a fresh source for it, and room".to_owned()
+                "no node of its cluster has both a fresh source and capacity for it".to_owned()
             }
         };
         let reason = format!("{}; {why}", loss.verdict.about(class, id, self.name_of(node)));

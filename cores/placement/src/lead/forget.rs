@@ -9,10 +9,10 @@ use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ForgetError {
     /// The node is the lead itself.
-    #[error("it leads the cluster: a lead cannot forget itself")]
+    #[error("it is the cluster's leader, and cannot remove itself")]
     Itself,
     /// This lead may not decide now.
-    #[error("this lead is not in charge now")]
+    #[error("this leader is not in charge now")]
     NotLeading,
     /// The node still requests leases.
     #[error("it still answers: it asked for a lease {0} ago; stop its agent first")]

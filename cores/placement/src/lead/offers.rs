@@ -186,7 +186,7 @@ impl Lead {
                 }
             }
             Some(held) => out.push(LeadOutput::Note(LeadNote::Ignored(format!(
-                "{replica}: offered under {epoch} mandate {}, held under {} mandate {}",
+                "{replica}: offered under {epoch} assignment {}, held under {} assignment {}",
                 mandate.0, held.0, held.1.0
             )))),
         }
@@ -195,7 +195,7 @@ impl Lead {
     fn accept_mandate(&mut self, now: BootTime, from: MemberId, mut offer: Offer, out: &mut Vec<LeadOutput>) {
         if self.mandates.len() >= MANDATES_MAX {
             let Offer { epoch, mandate, replica, .. } = offer;
-            let reason = Refusal::Other(format!("the cluster already has {MANDATES_MAX} mandates"));
+            let reason = Refusal::Other(format!("the cluster already has {MANDATES_MAX} assignments"));
             let message = ControlMessage::Declined { term: self.term, epoch, mandate, replica, reason };
             self.send(from, message, out);
             return;

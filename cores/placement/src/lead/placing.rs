@@ -16,6 +16,7 @@ use codeco_protocol::workload::PartitionPolicy;
 
 use super::constraints::{NodeRequest, Occupant, Occupants, cost_of, power_of, selected_labels};
 use super::contact::RunPermission;
+use super::failed_filters::missing_labels;
 use super::free_by_node::FreeByNode;
 use super::jobs::PlacedRun;
 use super::preempt::EarmarkedNodes;
@@ -331,11 +332,19 @@ impl Lead {
         member: &Member,
     ) -> Site {
         let free = self.free_beside(occupants, node, member);
+        // A cordon is the reason only if ending it could help.
+        let unavailable =
+            || match (self.availability_filter(now, node, member, request.refused)?, &member.facts) {
+                (FilterReason::Cordoned, Some(facts)) => {
+                    missing_labels(request, facts).next().or(Some(FilterReason::Cordoned))
+                }
+                (reason, _) => Some(reason),
+            };
         let ruled_out = occupants
             .tied_to
             .filter(|tied_to| tied_to.id != node)
             .map(data::elsewhere)
-            .or_else(|| self.availability_filter(now, node, member, request.refused))
+            .or_else(unavailable)
             .or_else(|| (occupants.replaced == Some(node)).then_some(FilterReason::Replaced))
             .or_else(|| no_pod_left(&free))
             .or_else(|| self.constraint_filter(request, node, member, occupants))

@@ -95,10 +95,10 @@ pub enum ScaleHold {
 impl fmt::Display for ScaleHold {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NotLeading => "the cluster's lead is taking over",
+            Self::NotLeading => "the cluster's leader is taking over",
             Self::Floor => "that is the minimum",
             Self::Ceiling => "this cluster may run no more",
-            Self::Brake => "the brake is engaged, so no copy is stopped",
+            Self::Brake => "the circuit breaker is open, so no replica is stopped",
             Self::Rollout => {
                 "copies that are being replaced, or whose version has yet to serve or soak, are not stopped"
             }

@@ -80,7 +80,7 @@ impl Transfers {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     /// This member does not lead, or not every node has reported to it or been waited out yet.
-    #[error("this node does not lead its cluster, or has not heard of all its nodes yet")]
+    #[error("this node is not its cluster's leader, or has no report from some nodes yet")]
     NotLeading,
     /// Another plan is being carried out.
     #[error("{0} moves of an earlier plan have not begun yet")]

@@ -31,8 +31,7 @@ impl Lead {
         let mut sentences = Vec::from_iter(learned.map(|week| describe_week(week, request, winner)));
         if learned.is_some_and(|week| request.terms.doubts(week)) {
             sentences.push(
-                "its image or command has changed, so half as much again is allowed for where there is room"
-                    .into(),
+                "its image or command has changed, so 50 % more is reserved where capacity allows".into(),
             );
         }
         sentences.extend(describe_promise(week, request, winner));
@@ -106,7 +105,7 @@ fn describe_promise(week: Option<&Week>, request: &NodeRequest<'_>, winner: Opti
     }
     let winner = winner?;
     Some(match winner.usage.promise.filter(|promise| *promise != Use::of(request.resources)) {
-        Some(Use { cpu, memory }) => format!("admitBy use: {} promises it {cpu} and {memory}", winner.name),
-        None => format!("admitBy use: {} promises it the whole request", winner.name),
+        Some(Use { cpu, memory }) => format!("admitBy use: {} reserves {cpu} and {memory}", winner.name),
+        None => format!("admitBy use: {} reserves the whole request", winner.name),
     })
 }

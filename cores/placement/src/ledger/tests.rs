@@ -444,7 +444,7 @@ fn lease_request_omits_acknowledged_facts_until_they_change() {
     node.feed(LedgerInput::Capacity { capacity: size(1_000), foreign: size(100) });
     assert!(sent_facts(&mut node, false).is_some(), "they have changed");
     node.feed(LedgerInput::Capacity { capacity: size(1_000), foreign: size(0) });
-    assert!(sent_facts(&mut node, false).is_some(), "as before, but the lead may have heard of the change");
+    assert!(sent_facts(&mut node, false).is_some(), "as before, but the leader may have heard of the change");
     assert!(sent_facts(&mut node, true).is_some(), "not answered to yet");
     assert_eq!(sent_facts(&mut node, true), None);
     let again = (0..100).any(|_| sent_facts(&mut node, true).is_some());

@@ -348,7 +348,7 @@ fn silent_node_or_lead_is_replaced_even_if_the_failure_detector_sees_it_alive() 
     cluster.nodes.remove(&id(8));
     assert!(cluster.run_until(Micros::from_secs(33), Cluster::has_lost_a_node).is_some());
     cluster.run(MINUTE);
-    assert!(cluster.lead().is_resting(), "a lost node does not keep the lead awake");
+    assert!(cluster.lead().is_resting(), "a lost node does not keep the leader awake");
     cluster.nodes.remove(&id(1));
     assert!(cluster.run_until(Micros::from_secs(22), Cluster::has_new_lead).is_some());
 }

@@ -91,7 +91,7 @@ impl Absence {
     #[must_use]
     pub const fn text(self) -> &'static str {
         match self {
-            Self::Unreachable => "its lead cannot be reached",
+            Self::Unreachable => "its leader cannot be reached",
             Self::NotAsked => "not in this round's sample",
             Self::Late => "did not bid in time",
         }

@@ -123,7 +123,7 @@ fn describe_group(wanted: &Resources, list: &[&(String, FilterReason)]) -> Strin
         FilterReason::Insufficient(shortages) => {
             // A private cluster leaves out the amounts.
             let Some(shortage) = shortages.first() else {
-                return format!("{count} {} too little room", verb("has", "have"));
+                return format!("{count} {} insufficient capacity", verb("has", "have"));
             };
             // The node with the most free; the first by name among equals.
             let largest = list
@@ -153,8 +153,8 @@ fn describe_group(wanted: &Resources, list: &[&(String, FilterReason)]) -> Strin
                 _ => None,
             });
             match silences.max() {
-                Some(age) => format!("{count} not heard for {age}"),
-                None => format!("{count} not heard since this lead took over"),
+                Some(age) => format!("{count} unreachable for {age}"),
+                None => format!("{count} unreachable since this leader took over"),
             }
         }
         FilterReason::Cordoned => format!("{count} {} cordoned ({})", verb("is", "are"), names(list)),
@@ -273,7 +273,7 @@ mod tests {
     #[test]
     fn sentence_about_nodes_that_tell_no_amounts_names_no_remedy() {
         let found = [("edge-1/node-1".to_owned(), FilterReason::Insufficient(Vec::new()))];
-        assert_eq!(explain(&Resources::default(), &found), "1 candidate: 1 has too little room");
+        assert_eq!(explain(&Resources::default(), &found), "1 candidate: 1 has insufficient capacity");
     }
 
     #[test]
@@ -288,9 +288,9 @@ mod tests {
         found.push(("edge-3/node-2".into(), FilterReason::Silent(Some(Micros::from_secs(2)))));
         assert_eq!(
             explain(&wanted, &found),
-            "12 candidates: 7 lack label x=y, 3 have less than 4 cpu free (largest free: 2500m on edge-1/node-2), 2 \
-             not heard for 9.0 s; it would fit with cpu: 2500m (on edge-1/node-2), or with one node with label x=y and \
-             cpu 4, memory 1Mi free"
+            "12 candidates: 7 lack label x=y, 3 have less than 4 cpu free (largest free: 2500m on \
+             edge-1/node-2), 2 unreachable for 9.0 s; it would fit with cpu: 2500m (on edge-1/node-2), or with \
+             one node with label x=y and cpu 4, memory 1Mi free"
         );
     }
 
@@ -305,7 +305,7 @@ mod tests {
     #[test]
     fn sentence_about_a_node_that_never_reported_has_no_age() {
         let sentence = explain(&Resources::default(), &[("a/n".to_owned(), FilterReason::Silent(None))]);
-        assert!(sentence.starts_with("1 candidate: 1 not heard since this lead took over"), "{sentence}");
+        assert!(sentence.starts_with("1 candidate: 1 unreachable since this leader took over"), "{sentence}");
     }
 
     #[test]

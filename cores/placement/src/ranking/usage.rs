@@ -252,7 +252,7 @@ pub(super) fn add(candidates: &mut [Candidate], sites: &[Site], wanted: &Resourc
             let normalized = raw / EXCESS_UNIT;
             let weight = advice::weight(profile);
             let contribution = normalized * weight;
-            let note = Some("learned use above the safe share and the promises");
+            let note = Some("learned usage above the safe share and the reservations");
             candidate.total += contribution;
             candidate.parts.push(Part {
                 name: PART,

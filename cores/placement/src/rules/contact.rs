@@ -164,7 +164,7 @@ mod tests {
     fn answers_to_unknown_or_overtaken_requests_extend_nothing() {
         let mut cluster = ClusterContact::default();
         // A home that has never answered gives no permission; it does not count as having just answered.
-        assert_eq!(cluster.until(LIMIT), None, "never heard is not heard just now");
+        assert_eq!(cluster.until(LIMIT), None, "never heard is unreachable just now");
         cluster.try_request(BootTime(1), 1, Micros(1));
         cluster.try_request(BootTime(5), 2, Micros(1));
         // Nonce 3 was never sent, and the answer to 2 voids the older request 1.

@@ -52,7 +52,7 @@ mod tests {
         assert!(rule.may_go_elsewhere(), "never offered");
         rule.offer(term(1));
         rule.offer(term(2));
-        assert!(!rule.on_handed_back(term(1)), "the lead of term 2 may have placed it");
+        assert!(!rule.on_handed_back(term(1)), "the leader of term 2 may have placed it");
         assert!(!rule.may_go_elsewhere());
         assert!(rule.on_handed_back(term(2)));
         assert!(!rule.offer(term(3)), "it is gone");

@@ -322,7 +322,7 @@ impl Judge {
         }
         if let Some(replica) = unheard {
             let place = replica.cluster.as_ref().map_or("its cluster", ClusterName::as_str);
-            let detail = format!("{} in {place} is not heard, and may well run", name_of(replica));
+            let detail = format!("{} in {place} is unreachable, and may still be running", name_of(replica));
             let way_out = self.awaited.get(&name_of(replica)).map(String::as_str);
             let message = sight.message([detail.as_str()].into_iter().chain(way_out));
             return Judgement::new(Stage::Unknown, Reason::ReplicasNotHeard, message);

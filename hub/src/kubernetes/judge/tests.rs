@@ -256,7 +256,7 @@ fn replica_that_waits_for_its_data_names_the_way_out() {
     case.judge.handle_warnings(&[awaits]);
     let status = case.status(0, &[row(ReplicaPhase::Lost, 2, "")]);
     assert_eq!(words(&status), UNKNOWN);
-    assert!(status.conditions[1].message.ends_with("may well run; forget the node"), "{status:?}");
+    assert!(status.conditions[1].message.ends_with("may still be running; forget the node"), "{status:?}");
 }
 
 #[test]

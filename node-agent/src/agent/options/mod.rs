@@ -97,7 +97,7 @@ pub struct AgentOptions {
     #[serde(alias = "api-name")]
     pub api_names: Vec<String>,
     /// Other clusters whose nodes may place applications in this one: `all`, `none`, or their names. Hubs and
-    /// this cluster's own nodes always may. An empty list is `none`. Used while this node is the lead
+    /// this cluster's own nodes always may. An empty list is `none`. Used while this node is the leader
     /// [default: all].
     #[arg(long, env = "CODECO_ACCEPT_HOMES", value_delimiter = ',', value_name = "CLUSTERS")]
     pub accept_homes: Option<Vec<String>>,
@@ -109,8 +109,8 @@ pub struct AgentOptions {
     #[arg(long = "peer", env = "CODECO_PEERS", value_delimiter = ',', value_parser = parse_address)]
     #[serde(alias = "peer", deserialize_with = "addresses")]
     pub peers: Vec<SocketAddr>,
-    /// UDP addresses of hubs or leads that relay traffic to members this agent cannot connect to directly.
-    /// They are tried before the agent's own hubs and lead.
+    /// UDP addresses of hubs or leaders that relay traffic to members this agent cannot connect to directly.
+    /// They are tried before the agent's own hubs and leader.
     #[arg(long = "relay", env = "CODECO_RELAYS", value_delimiter = ',', value_parser = parse_address)]
     #[serde(alias = "relay", deserialize_with = "addresses")]
     pub relays: Vec<SocketAddr>,
@@ -122,7 +122,7 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_JOIN", hide_env_values = true)]
     #[serde(skip_serializing)]
     pub join: Option<String>,
-    /// Secret in the agent's namespace in which the lead keeps a fresh join token, and from which a new node takes
+    /// Secret in the agent's namespace in which the leader keeps a fresh join token, and from which a new node takes
     /// it. For the `kubernetes` runtime [default: none].
     #[arg(long, env = "CODECO_STANDING_TOKEN_SECRET", value_name = "NAME")]
     pub standing_token_secret: Option<String>,
@@ -177,8 +177,8 @@ pub struct AgentOptions {
     /// because many kubelets sign their own].
     #[arg(long, env = "CODECO_KUBELET_CA", value_name = "FILE")]
     pub kubelet_ca: Option<PathBuf>,
-    /// Priority class of placeholder pods. With it, a lead keeps such a pod in its own namespace for each replica
-    /// that waits for room, so that the cluster's autoscaler adds a node [default: none, and no placeholders].
+    /// Priority class of placeholder pods. With it, a leader keeps such a pod in its own namespace for each replica
+    /// that waits for capacity, so that the cluster's autoscaler adds a node [default: none, and no placeholders].
     #[arg(long, env = "CODECO_PLACEHOLDER_CLASS", value_name = "NAME")]
     pub placeholder_class: Option<String>,
     /// Labels of the nodes that get agents, as key=value. Placeholder pods ask for such nodes.
@@ -188,7 +188,8 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_CPU")]
     #[serde(deserialize_with = "text_or_number")]
     pub cpu: Option<String>,
-    /// Memory available to replicas, such as 8Gi [default: all memory of the machine, or the limit of the agent's control group].
+    /// Memory available to replicas, such as 8Gi [default: all memory of the machine, or the limit of the agent's
+    /// cgroup].
     #[arg(long, env = "CODECO_MEMORY")]
     #[serde(deserialize_with = "text_or_number")]
     pub memory: Option<String>,
@@ -210,7 +211,7 @@ pub struct AgentOptions {
     #[arg(long = "data-source", env = "CODECO_DATA_SOURCES", value_delimiter = ',')]
     #[serde(alias = "data-source")]
     pub data_sources: Vec<String>,
-    /// Root of sysfs, in which classes of sources find devices [default: /sys].
+    /// Root of sysfs, in which source classes find devices [default: /sys].
     #[arg(long, env = "CODECO_SYSFS_ROOT", value_name = "FOLDER")]
     pub sysfs_root: Option<PathBuf>,
     /// Directory of the device files. A copy gets no device outside it [default: /dev].
@@ -220,11 +221,11 @@ pub struct AgentOptions {
     /// feature files of Node Feature Discovery, which give labels [default: features.d in --state].
     #[arg(long, env = "CODECO_FEATURES_DIR", value_name = "FOLDER")]
     pub features_dir: Option<PathBuf>,
-    /// Directory with a directory for each `credentials` that a class of sources names [default:
+    /// Directory with a directory for each `credentials` that a source class names [default:
     /// source-credentials in --state].
     #[arg(long, env = "CODECO_SOURCE_CREDENTIALS", value_name = "FOLDER")]
     pub source_credentials: Option<PathBuf>,
-    /// Labels of the cluster, as key=value. Used while this node is the lead.
+    /// Labels of the cluster, as key=value. Used while this node is the leader.
     #[arg(long = "cluster-label", env = "CODECO_CLUSTER_LABELS", value_delimiter = ',')]
     #[serde(alias = "cluster-label")]
     pub cluster_labels: Vec<String>,
@@ -297,7 +298,7 @@ pub struct AgentOptions {
     /// Name of the fleet. With it, all metrics get the labels `fleet` and `cluster` [default: none].
     #[arg(long, env = "CODECO_FLEET", value_name = "NAME")]
     pub fleet: Option<String>,
-    /// URL to which the lead sends its cluster's samples, also days late, such as
+    /// URL to which the leader sends its cluster's samples, also days late, such as
     /// http://thanos:19291/api/v1/receive [default: none].
     #[arg(long, env = "CODECO_REMOTE_WRITE", value_name = "URL")]
     pub remote_write: Option<String>,
@@ -389,7 +390,7 @@ pub struct AgentOptions {
     /// /usr/libexec/cni or /opt/cni/bin].
     #[arg(long, env = "CODECO_CNI_PLUGINS")]
     pub cni_plugins: Option<PathBuf>,
-    /// Duration of a node lease, in milliseconds. If a node and its lead differ, the shorter value applies
+    /// Duration of a node lease, in milliseconds. If a node and its leader differ, the shorter value applies
     /// [default: 2000].
     #[arg(long, env = "CODECO_LEASE_MS", value_parser = span::millis::<u64>)]
     #[serde(deserialize_with = "span::millis_in_file")]
@@ -399,17 +400,17 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_FAILOVER_MS", value_parser = span::millis::<u64>)]
     #[serde(deserialize_with = "span::millis_in_file")]
     pub failover_ms: Option<u64>,
-    /// Time in milliseconds for which a node's replicas stay where they are after its agent has stopped in order,
-    /// as for an update. Used while this node is the lead [default: 0, no longer than after a crash].
+    /// Time in milliseconds for which a node's replicas stay where they are after its agent has shut down cleanly,
+    /// as for an update. Used while this node is the leader [default: 0, no longer than after a crash].
     #[arg(long, env = "CODECO_RESTART_GRACE_MS", value_parser = span::millis::<u64>)]
     #[serde(deserialize_with = "span::millis_in_file")]
     pub restart_grace_ms: Option<u64>,
-    /// Maximum number of replicas from lost nodes to reschedule per second. Used while this node is the lead
+    /// Maximum number of replicas from lost nodes to reschedule per second. Used while this node is the leader
     /// [default: 1000].
     #[arg(long, env = "CODECO_MOVES_PER_SECOND")]
     pub moves_per_second: Option<u64>,
     /// Maximum number of replicas per hour that the cluster moves automatically, without downtime, to improve
-    /// placement. With 0, only `codeco rebalance` makes such moves. Used while this node is the lead
+    /// placement. With 0, only `codeco rebalance` makes such moves. Used while this node is the leader
     /// [default: 8].
     #[arg(long, env = "CODECO_MOVES_PER_HOUR")]
     pub moves_per_hour: Option<u32>,
@@ -425,7 +426,7 @@ pub struct AgentOptions {
     /// the same on all members of a cluster [default: lan].
     #[arg(long, env = "CODECO_PROFILE")]
     pub profile: Option<MembershipProfile>,
-    /// Number of other clusters to which this node stays connected while it leads or is a home. It also
+    /// Number of other clusters to which this node stays connected while it is the leader or a home. It also
     /// connects to those that its applications need [default: 8].
     #[arg(long, env = "CODECO_NEIGHBOURS")]
     pub neighbours: Option<usize>,
@@ -437,8 +438,8 @@ pub struct AgentOptions {
     /// is enough: the others take it over, until all have `open` [default: as the cluster's other agents].
     #[arg(long, env = "CODECO_PRIVACY")]
     pub privacy: Option<codeco_fabric::privacy::Setting>,
-    /// While this node leads, train the load model together with other sites, whose updates are masked. Use the same
-    /// on all nodes of a cluster.
+    /// While this node is the leader, train the load model together with other sites, whose updates are masked. Use
+    /// the same on all nodes of a cluster.
     #[arg(long, env = "CODECO_FEDERATE")]
     pub federate: bool,
     /// The group of clusters with which this one federates. Each group has a model of its own [default: fleet].

@@ -154,7 +154,7 @@ impl Workloads {
                     &replica,
                     EventType::Warning,
                     "BackOff",
-                    format!("container {container} is started again{when}"),
+                    format!("container {container} has exited, and restarts{when}"),
                 );
                 RuntimeFact::Starting
             }

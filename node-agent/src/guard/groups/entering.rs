@@ -124,9 +124,7 @@ impl ContainerGroup {
     pub(in crate::guard) fn inside<T>(&self, spawn: impl FnOnce() -> T) -> T {
         let score = self.oom_score().and_then(|_| raise_oom_score());
         for error in move_into(&self.group) {
-            shim::log_error(format!(
-                "its control group cannot be entered, so limits may have no effect: {error}"
-            ));
+            shim::log_error(format!("its cgroup cannot be entered, so limits may have no effect: {error}"));
         }
         let spawned = spawn();
         // An init that cannot leave merely shares the group, and the order of kills.
@@ -187,7 +185,7 @@ fn set_limits(group: &Group, limits: &[Limit]) -> Vec<String> {
 
 fn no_effect(limit: Limit, cause: &io::Error) -> String {
     let resource = limit.resource();
-    format!("resources.limits.{resource} has no effect: its control group cannot be set up: {cause}")
+    format!("resources.limits.{resource} has no effect: its cgroup cannot be set up: {cause}")
 }
 
 /// Returns the earlier score.

@@ -153,7 +153,7 @@ impl Engine for Pods {
 
     fn observe(&mut self, event: &RuntimeEvent) {
         if event.kind == RuntimeEventKind::LeaseExpired {
-            guard_log!("the pod of {} was ended with its lease", event.replica);
+            guard_log!("the pod of {} was stopped because its lease expired", event.replica);
         }
         if event.kind.is_terminal() {
             self.allowed.retain(|slot, _| slot.replica != event.replica);

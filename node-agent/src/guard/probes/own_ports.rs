@@ -68,7 +68,9 @@ impl OwnPorts {
             return Ok(());
         }
         let doubt = match self.reach(address) {
-            Ok(Reach::Other) => return Err("another program of the node holds the port".to_owned()),
+            Ok(Reach::Other) => {
+                return Err("the container does not listen on it, but another process does".to_owned());
+            }
             // Without a listener, the connection is refused by itself.
             Ok(Reach::Nobody | Reach::Meant | Reach::Shared) => return Ok(()),
             Ok(Reach::Unknown) => "the program's descriptors cannot be read".to_owned(),

@@ -245,7 +245,7 @@ impl Pace {
                 RETRY.saturating_mul(2_u32.saturating_pow(self.waits)).min(RESYNC_INTERVAL)
             }
             Some(Err(error)) => {
-                tracing::debug!(%error, "not all objects of the lead are up to date; trying again");
+                tracing::debug!(%error, "not all objects of the leader are up to date; trying again");
                 RETRY
             }
         };

@@ -110,7 +110,7 @@ pub(super) async fn reconcile(
     *holders = claims.iter().map(|(key, claim)| (key.clone(), claim.app.to_string())).collect();
     for (key, loser) in losers {
         let holder = holders.get(&key).map_or("", String::as_str);
-        let message = format!("the Service {} leads to application {holder}; set service.name", key.1);
+        let message = format!("the Service {} belongs to application {holder}; set service.name", key.1);
         loser.warn(shared, warnings, message);
     }
     let mut progress = Progress::Settled;

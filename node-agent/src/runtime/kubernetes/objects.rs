@@ -234,7 +234,7 @@ impl Shared {
     fn warn_of_shadowed(&self, spec: &WorkloadSpec, epoch: u64, object: &ObjectName) {
         let (about, version) = ((&spec.namespace, &spec.app), (epoch, spec.generation));
         let message =
-            format!("the cluster has its own {object}, which is used in place of the one that travels");
+            format!("the cluster has its own {object}, which is used in place of the propagated one");
         self.shadowed.lock().record_for_version(self, about, version, "ObjectShadowed", message);
     }
 

@@ -24,8 +24,8 @@ impl Shared {
         let pod = pods::name_of(&workload);
         let refused = |reason: &str| {
             ResizeError::Refused(format!(
-                "its pod {pod} cannot be resized in place, so it keeps its requests although its promise has \
-                 changed; the node sets aside the larger of the two: {reason}"
+                "its pod {pod} cannot be resized in place, so it keeps its requests although its reservation \
+                 has changed; the node sets aside the larger of the two: {reason}"
             ))
         };
         let patch = Patch::Strategic(requests::resize_patch(&workload.spec).map_err(refused)?);

@@ -38,7 +38,7 @@ pub(super) enum Excess {
     Answer,
     #[error("it matches a pattern against more than {SUBJECT_BYTES_MAX} bytes")]
     Subject,
-    #[error("it takes more than {TIME_MAX_MS} ms of processor time")]
+    #[error("it takes more than {TIME_MAX_MS} ms of CPU time")]
     Time,
 }
 

@@ -252,7 +252,7 @@ async fn runaway_expression_is_stopped_even_where_its_error_would_be_absorbed() 
     let long_text = format!("[class]{}[0].matches('x')", ".map(a, a+a+a+a+a+a+a+a)".repeat(3));
     for (text, limits) in [
         // A slow machine may pass the limit on time first.
-        (loops, &["iterations", "processor time"][..]),
+        (loops, &["iterations", "CPU time"][..]),
         (growing("a+a+a+a+a+a+a+a"), &["builds more than"]),
         (growing("[a,a,a,a,a,a,a,a]"), &["builds more than"]),
         (growing("{1:a,2:a,3:a,4:a,5:a}"), &["builds more than"]),
@@ -273,7 +273,7 @@ async fn expression_within_the_limits_of_an_item_is_stopped_by_those_of_the_requ
     let slow =
         condition(&format!("{twenty}.all(a, {twenty}.all(b, {twenty}.all(c, a + b + c + 1 + 1 + 1 > 0)))"));
     let large = columns(&format!("[class]{}", ".map(a, a+a+a+a+a+a+a+a)".repeat(5)));
-    for (question, limit) in [(slow, "processor time"), (large, "its columns have")] {
+    for (question, limit) in [(slow, "CPU time"), (large, "its columns have")] {
         let message = ask_about(&sources, Filter::default(), question).await.unwrap_err().body.message;
         assert!(message.contains(limit), "{message}");
     }

@@ -82,7 +82,7 @@ impl Choices {
                 Some(choice) => format!("; the reason for that node was: {}", words::grounds(choice)),
                 None => String::new(),
             };
-            return format!("{name} ran on {cluster}/{node}, which is silent now{rest}");
+            return format!("{name} ran on {cluster}/{node}, which is unreachable now{rest}");
         }
         if self.is_waiting() {
             let searched = self.node.as_ref().or(self.cluster.as_ref().filter(|it| it.chosen.is_none()));

@@ -91,7 +91,7 @@ fn place(text: &str) -> Place {
 #[test]
 fn placement_has_sentence_funnels_refusals_and_only_known_times() {
     let view = running().placement(None, Vec::new());
-    assert_eq!(view.sentence, "shop/web-0 runs on east/a: 10 % of the delay limit against 40 % on b");
+    assert_eq!(view.sentence, "shop/web-0 runs on east/a: lower delay (10 % of the delay limit; b: 40 %)");
     let counts: Vec<_> = view.node_funnel.iter().map(|step| (step.label.as_str(), step.count)).collect();
     assert_eq!(counts, [("nodes", 3), ("fit", 2)]);
     let standings: Vec<_> = view.refusals.iter().map(|refusal| refusal.standing).collect();
@@ -178,7 +178,7 @@ fn replica_on_a_silent_site_keeps_its_reason_and_its_recorded_refusals() {
     let silent = survey("east", LeadAnswer::Silent("no answer".to_owned()));
     let view = Choices::of(lost, &records()).placement(Some(&silent), Vec::new());
     assert!(
-        view.sentence.starts_with("shop/web-0 ran on east/a, which is silent now; "),
+        view.sentence.starts_with("shop/web-0 ran on east/a, which is unreachable now; "),
         "{}",
         view.sentence
     );
@@ -190,7 +190,7 @@ fn replica_on_a_silent_site_keeps_its_reason_and_its_recorded_refusals() {
 fn what_if_weighs_the_record_anew_or_leaves_a_place_out() {
     let green = running().what_if(Some(Profile::Greenness), None);
     assert_eq!((green.level, green.chosen.as_deref()), (DecisionLevel::Node, Some("east/b")));
-    assert!(green.sentence.contains("1 W against 2 W on a"), "{}", green.sentence);
+    assert!(green.sentence.contains("lower estimated power (1 W; a: 2 W)"), "{}", green.sentence);
     for (without, chosen) in [("east/a", "east/b"), ("east/b", "east/a"), ("east", "west")] {
         assert_eq!(running().what_if(None, Some(&place(without))).chosen.as_deref(), Some(chosen));
     }

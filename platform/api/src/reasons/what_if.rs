@@ -72,7 +72,7 @@ fn repeat(record: &DecisionView, profile: Option<Profile>, without: Option<&Plac
     let was_joint =
         winner.zip(words::runner_up(record)).is_some_and(|(winner, second)| second.total < winner.total);
     let caveats = [
-        was_joint.then_some("this judges the replica alone, and it was placed together with others"),
+        was_joint.then_some("this evaluates the replica alone, and it was placed together with others"),
         (without.is_some() && !was_candidate && record.left_out == 0)
             .then_some("that place was no candidate"),
         (is_newly_green && record.level == DecisionLevel::Node && repeated.chosen.is_some())

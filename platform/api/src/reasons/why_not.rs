@@ -78,7 +78,7 @@ impl Choices {
                 (Standing::NotAsked, "was not asked at the time of the decision")
             }
             None if is_in_own_cluster && self.replica.token.is_none() => {
-                (Standing::NotAsked, "was not asked: the lead has not looked for a node yet")
+                (Standing::NotAsked, "was not asked: the leader has not looked for a node yet")
             }
             _ => (
                 present.and_then(|(standing, _)| *standing).unwrap_or(Standing::Silent),
@@ -93,7 +93,7 @@ impl Choices {
             Standing::Fits => {
                 format!("{place} passes every filter now; the replica waits: {}", self.replica.message)
             }
-            Standing::Silent => format!("{place} is silent"),
+            Standing::Silent => format!("{place} is unreachable"),
             Standing::NotAsked => format!("{place} is not asked"),
             _ => format!("{place} is ruled out now by {}", filters(&reasons)),
         };
@@ -111,7 +111,7 @@ fn present_state(place: &Place, finding: &ClusterFinding) -> PresentState {
         return (finding.standing(), reasons);
     };
     let Some(verdict) = verdicts.nodes.iter().find(|verdict| verdict.name == node.as_str()) else {
-        reasons.push("the lead of its cluster knows no such node".to_owned());
+        reasons.push("the leader of its cluster knows no such node".to_owned());
         return (Some(Standing::NotAsked), reasons);
     };
     let standing = if reasons.is_empty() { verdict.standing } else { Standing::Refused };
@@ -138,14 +138,14 @@ pub fn why_not_in(decision: &DecisionView, name: &str) -> Option<WhyNotView> {
         let reasons = failed_filters(candidate);
         let answer = match standing {
             Standing::NotAsked => "was not asked".to_owned(),
-            Standing::Silent => "was silent".to_owned(),
+            Standing::Silent => "was unreachable".to_owned(),
             _ => format!("was ruled out by {}", filters(&reasons)),
         };
         return view(standing, answer, reasons);
     }
     match candidate.bid {
         Some(Bid { answer: BidAnswer::Silent, .. }) => {
-            return view(Standing::Silent, "was silent".to_owned(), Vec::new());
+            return view(Standing::Silent, "was unreachable".to_owned(), Vec::new());
         }
         Some(Bid { answer: BidAnswer::No, .. }) => {
             return view(Standing::Refused, "refused to bid".to_owned(), Vec::new());

@@ -41,7 +41,7 @@ impl Content for Manifests {
 
     fn content(generator: &mut SchemaGenerator) -> Value {
         let mut content = CodecoApp::content(generator);
-        let documents = json!({ "type": "string", "description": "Up to 64 manifests, and the objects that travel with them, separated by `---`." });
+        let documents = json!({ "type": "string", "description": "Up to 64 manifests, and the objects that are propagated with them, separated by `---`." });
         content["application/yaml"] = json!({ "schema": documents });
         content
     }

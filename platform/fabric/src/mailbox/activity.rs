@@ -219,7 +219,8 @@ impl Activity {
         }
         let first = present.saturating_sub(MINUTE_WINDOWS);
         let windows = self.windows.iter().rev().take_while(|window| window.number >= first);
-        let handled: f64 = windows.map(|window| f64::from(window.handled)).sum();
+        // An empty `sum` of floats is -0.
+        let handled = windows.fold(0.0, |sum, window| sum + f64::from(window.handled));
         let span = now.since(window_start(first).max(self.born)).max(Micros::from_secs(1));
         RecentLoad {
             handled_per_second: handled * 1e6 / span.as_f64(),

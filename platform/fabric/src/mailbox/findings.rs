@@ -72,9 +72,7 @@ impl Finding {
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Self::GivenUp => {
-                f.write_str("is given up after too many failures, and only retried now and then")
-            }
+            Self::GivenUp => f.write_str("keeps failing, and is retried only occasionally"),
             Self::StuckStarting(time) => write!(f, "has been starting for {}", rounded(time)),
             Self::Stuck(time) => write!(f, "has been busy with one message for {}", rounded(time)),
             Self::Full => f.write_str("refuses messages: its mailbox is full"),

@@ -46,7 +46,7 @@ impl SealKey {
                 Aad::from(digest.to_string()),
                 &mut text,
             )
-            .map_err(|_| io::Error::other("the cipher refuses the parcel"))?;
+            .map_err(|_| io::Error::other("the object payload cannot be decrypted"))?;
         Ok([&[FORMAT][..], &nonce[..], &text[..]].concat())
     }
 

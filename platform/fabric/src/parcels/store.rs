@@ -178,7 +178,8 @@ impl ParcelStore {
         for digest in unneeded {
             match fs::remove_file(self.path_of(digest)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    tracing::warn!(%error, %digest, "an unused parcel cannot be removed; the next start tries again");
+                    tracing::warn!(%error, %digest, "an unused object payload cannot be removed; the next start \
+                        tries again");
                 }
                 _ => sweep.removed += 1,
             }
@@ -215,7 +216,7 @@ impl ParcelStore {
         let parcel = plain.and_then(|plain| Parcel::from_bytes(plain).ok());
         let parcel = parcel.filter(|parcel| parcel.digest() == digest);
         if parcel.is_none() {
-            tracing::warn!(path = %path.display(), "a parcel is damaged, or {KEY_FILE} is not its key");
+            tracing::warn!(path = %path.display(), "an object payload is damaged, or {KEY_FILE} is not its key");
         }
         Ok(parcel)
     }
@@ -236,7 +237,7 @@ impl ParcelStore {
             if let Ok(digest) = name.parse::<Digest>() {
                 // One file that cannot be read must not keep all others from being used. It is fetched again.
                 let parcel = self.read(digest).unwrap_or_else(|error| {
-                    tracing::warn!(%error, %digest, "a parcel cannot be read");
+                    tracing::warn!(%error, %digest, "an object payload cannot be read");
                     None
                 });
                 let owner = parcel.map(|parcel| parcel.owner());

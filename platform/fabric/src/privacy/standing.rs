@@ -105,7 +105,7 @@ mod tests {
             lacking.map(|heard| start(memory, Heard { age: AWAIT_OTHERS, ..heard }) == Standing::Open)
         };
         assert_eq!(opens_later(Some(Memory::Open)), [true, true, false]);
-        assert_eq!(opens_later(None), [false, true, false], "a new node never opens without its lead");
+        assert_eq!(opens_later(None), [false, true, false], "a new node never opens without its leader");
         assert_eq!(decide(None, Some(Memory::Open), Standing::Open, Heard::default()), Standing::Open);
     }
 

@@ -61,11 +61,11 @@ catalog! {
     JOURNALD_DROPPED_LINES: Counter "journald_dropped_lines" [], "agents, with `--log-to-journald`",
         "Lines of containers that journald did not take. They are still in the containers' own logs.";
     SOURCE_CLASSES: Gauge "source_classes" [], "all",
-        "Classes of sources that the member has and can read.";
+        "Source classes that the member has and can read.";
     COMPLIANCE_RULE_FAILED: Gauge "compliance_rule_failed" ["rule"], "agents, with rules of compliance",
         "1 if the node fails the rule, 0 if it meets it.";
     PARCELS: Gauge "parcels" [], "all",
-        "Contents of travelling objects that the member stores.";
+        "Contents of propagated objects that the member stores.";
     PARCELS_MISSING: Gauge "parcels_missing" [], "all",
         "Contents that the member needs and does not have yet.";
     PARCEL_FETCHES: Counter "parcel_fetches" ["result"], "all",
@@ -79,7 +79,7 @@ catalog! {
     IMAGE_PULL_FAILURES: Counter "image_pull_failures" ["reason"], "agents, with the runtime `containers`",
         "Failed tries to get an image, by the reason that events name too.";
     IMAGE_REMOVALS: Counter "image_removals" [], "agents, with the runtime `containers`",
-        "Unused images that the agent has removed to make room.";
+        "Unused images that the agent has removed to free disk space.";
     CONTROL_LETTERS: Counter "control_letters" ["result"], "all",
         "Batches of control messages sent.";
     ACTOR_MAILBOX_MESSAGES: Gauge "actor_mailbox_messages" ["actor"], "all",
@@ -94,30 +94,30 @@ catalog! {
         "Panics and errors that have ended an actor.";
     ACTOR_RESTARTS: Counter "actor_restarts" ["actor"], "all",
         "Restarts of an actor: after a failure, with its supervisor, or by an operator's order.";
-    CLUSTER_NODES: Gauge "cluster_nodes" ["cluster"], "hubs, leads",
+    CLUSTER_NODES: Gauge "cluster_nodes" ["cluster"], "hubs, leaders",
         "Nodes enrolled in a cluster.";
-    CLUSTER_NODES_READY: Gauge "cluster_nodes_ready" ["cluster"], "hubs, leads",
+    CLUSTER_NODES_READY: Gauge "cluster_nodes_ready" ["cluster"], "hubs, leaders",
         "Nodes of a cluster that accept replicas.";
-    CLUSTER_NODE_LOST: Gauge "cluster_node_lost" ["cluster", "lost_node"], "hubs, leads",
-        "One sample for each node that does not answer its lead.";
-    CLUSTER_BRAKE_ENGAGED: Gauge "cluster_brake_engaged" ["cluster"], "hubs, leads",
+    CLUSTER_NODE_LOST: Gauge "cluster_node_lost" ["cluster", "lost_node"], "hubs, leaders",
+        "One sample for each node that does not answer its leader.";
+    CLUSTER_BRAKE_ENGAGED: Gauge "cluster_brake_engaged" ["cluster"], "hubs, leaders",
         "1 if failover is suspended because most nodes went missing at once.";
-    CLUSTER_REPLICAS: Gauge "cluster_replicas" ["cluster"], "hubs, leads",
+    CLUSTER_REPLICAS: Gauge "cluster_replicas" ["cluster"], "hubs, leaders",
         "Replicas that a cluster is to run.";
     CLUSTER_REPLICAS_WITHOUT_SOURCE: Gauge "cluster_replicas_without_source" ["cluster"], "leads",
         "Replicas whose copy stays although its source is gone or stale.";
     CLUSTER_SOURCE_BRAKE_ENGAGED: Gauge "cluster_source_brake_engaged" ["cluster", "class"], "leads",
         "One sample for each class whose copies wait, because most of its sources were lost at once.";
     REPLICA_SOURCE_MOVES: Counter "replica_source_moves" [], "agents",
-        "Copies that the agent, as lead, has moved because their source was gone or stale.";
-    CLUSTER_CPU_FREE_CORES: Gauge "cluster_cpu_free_cores" ["cluster"], "hubs, leads",
+        "Replicas that the agent, as leader, has moved because their source was gone or stale.";
+    CLUSTER_CPU_FREE_CORES: Gauge "cluster_cpu_free_cores" ["cluster"], "hubs, leaders",
         "CPU of a cluster's ready nodes that is not reserved.";
-    CLUSTER_MEMORY_FREE_BYTES: Gauge "cluster_memory_free_bytes" ["cluster"], "hubs, leads",
+    CLUSTER_MEMORY_FREE_BYTES: Gauge "cluster_memory_free_bytes" ["cluster"], "hubs, leaders",
         "Memory of a cluster's ready nodes that is not reserved.";
     CLUSTER_POWER_WATTS: Gauge "cluster_power_watts" ["cluster"], "leads",
         "Power of a cluster's living nodes that know theirs, as each has last published it.";
     CLUSTER_HEARD_SECONDS: Gauge "cluster_heard_seconds" ["cluster"], "hubs",
-        "Time since the last sign of life from a cluster's lead.";
+        "Time since the last sign of life from a cluster's leader.";
     ADDON_CLUSTERS: Gauge "addon_clusters" ["state"], "hubs, as an add-on",
         "Clusters with the add-on of Open Cluster Management, by the state of their agents.";
     ADDON_UPDATE_STOPPED: Gauge "addon_update_stopped" [], "hubs, as an add-on",
@@ -125,7 +125,7 @@ catalog! {
     APP_REPLICAS: Gauge "app_replicas" ["app_namespace", "app"], "homes",
         "Desired replicas of an application, without jobs that have finished or wait for their time.";
     APP_REPLICAS_READY: Gauge "app_replicas_ready" ["app_namespace", "app"], "homes",
-        "Ready replicas of an application.";
+        "Ready replicas of an application. Absent while its health is unknown.";
     APP_REPLICAS_AWAITING_DATA: Gauge "app_replicas_awaiting_data" ["app_namespace", "app"], "homes",
         "Replicas that do not run, because the node of their data cannot take them.";
     APP_ROLLED_BACK: Gauge "app_rolled_back" ["app_namespace", "app"], "homes",
@@ -175,15 +175,16 @@ catalog! {
     SCALER_PROBLEM: Gauge "scaler_problem" ["app_namespace", "app", "app_service", "reason"], "leads",
         "1 while a scaled service cannot follow its load; the reason is that of the condition `ScalingActive`.";
     SCALER_CHANGES: Counter "scaler_changes" ["app_namespace", "app", "app_service", "direction"], "leads",
-        "Changes of the number of replicas under this lead: `up`, `down`, or `wake` for a channel.";
-    FEDERATION_ROUNDS: Counter "federation_rounds" ["result"], "hubs and leads that sum",
+        "Changes of the number of replicas under this leader: `up`, `down`, or `wake` for a channel.";
+    FEDERATION_ROUNDS: Counter "federation_rounds" ["result"], "hubs and leaders that aggregate",
         "Federated rounds that the member has begun, by their end: summed, too_few_sites, dropped_out, implausible or voted_down.";
-    FEDERATION_TRAININGS: Counter "federation_trainings" ["result"], "leads that federate",
+    FEDERATION_TRAININGS: Counter "federation_trainings" ["result"], "leaders that federate",
         "Runs of the trainer's process: done or failed.";
     FEDERATION_BYTES: Counter "federation_bytes" ["direction"], "members that federate",
         "Bytes of the calls and answers of federated rounds, sent or received.";
     USAGE_PROFILES: Gauge "usage_profiles" ["history"], "members that learn",
-        "Services whose use the member knows: for less than a day (short), less than a week (partial), or a week (whole).";
+        "Services whose usage the member knows: for less than a day (short), less than a week (partial), or a \
+         week (whole).";
     USAGE_PEAK_CPU_CORES: Gauge "usage_peak_cpu_cores" ["app_namespace", "app", "app_service"], "leads",
         "The most CPU that one copy of a service is expected to use in a week.";
     USAGE_PEAK_MEMORY_BYTES: Gauge "usage_peak_memory_bytes" ["app_namespace", "app", "app_service"], "leads",

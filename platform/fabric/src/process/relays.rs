@@ -148,7 +148,7 @@ mod tests {
         );
         assert_eq!(status.check().unwrap().verdict, Verdict::Warning);
         status.relays = vec!["west/lead".into()];
-        assert!(status.isolation_warning().is_some(), "its lead relays within the cluster alone");
+        assert!(status.isolation_warning().is_some(), "its leader relays within the cluster alone");
         status.connected_clusters.insert(cluster("east"));
         assert!(status.isolation_warning().unwrap().contains("dialled itself: east"));
         status.relays.push("hub-1".into());

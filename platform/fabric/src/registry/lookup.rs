@@ -45,7 +45,7 @@ pub enum LookupError {
     #[error("its registry has no such image")]
     NotFound,
     /// The registry wants a login, and there is none.
-    #[error("its registry has no such public image, and no travelling pull secret has a login for it")]
+    #[error("its registry has no such public image, and no propagated pull secret has a login for it")]
     NeedsLogin,
     /// The registry refuses each login.
     #[error("its registry refuses the login of the pull secret")]

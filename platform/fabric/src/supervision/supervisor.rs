@@ -420,7 +420,7 @@ impl SupervisorState {
             let reason = if entry.name() == failed.entry.name() {
                 format!("{summary}, last: {cause}")
             } else {
-                format!("cannot run without {}, which was given up: {cause}", failed.entry.name())
+                format!("cannot run without {}, which keeps failing: {cause}", failed.entry.name())
             };
             entry.set_state(ActorState::GivenUp);
             entry.set_retry(retry_after);

@@ -165,7 +165,7 @@ async fn process_without_a_renew_handler_refuses_renewals() {
     let request = request(&key);
     let asked = node.transport.renew_at(other.addr, ExpectedPeer::Any, &request);
     let error = soon("an answer", asked).await.unwrap_err().to_string();
-    assert!(error.contains("certifies nobody"), "{error}");
+    assert!(error.contains("cannot issue certificates"), "{error}");
 }
 
 #[tokio::test]

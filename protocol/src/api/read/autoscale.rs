@@ -138,7 +138,7 @@ pub(super) fn check_autoscale(report: &Report, path: &Path, placement: &Placemen
     let path = if is_own { path.key("services").key(name) } else { path.clone() }.key("autoscale");
     if !matches!(service.pod_spec.restart_policy, None | Some(Restart::Always)) {
         let hint = format!("give {name} its own replicas under placement.services");
-        let expected = "a service that is always started again: scaling down would cut a run short";
+        let expected = "a service that is always started again: scaling down would interrupt a run";
         report.add(&path, format!("the job {name}"), expected, (!is_own).then_some(hint));
     }
     if let Some(each @ (Each::Node | Each::Source)) = rules.each {

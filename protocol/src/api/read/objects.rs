@@ -102,7 +102,7 @@ pub(crate) fn is_other_object(document: &Value) -> bool {
 pub(crate) fn read_given(node: &Node<'_>) -> Option<GivenObject> {
     let report = |error: ParcelError| {
         let name = ObjectName::of(node.value).map_or_else(|| "an object".to_owned(), |name| name.to_string());
-        node.report.add(&node.path, name, "an object that can travel", Some(error.to_string()));
+        node.report.add(&node.path, name, "an object that can be propagated", Some(error.to_string()));
     };
     let object = GivenObject::new(node.value).map_err(report).ok()?;
     if object.stays().is_none() {

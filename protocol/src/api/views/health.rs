@@ -47,7 +47,7 @@ pub enum StatusReason {
     RolloutStopped,
     /// The last run of a job failed.
     JobFailed,
-    /// A container has exited and is being restarted.
+    /// A container has exited and is being restarted. For a ready replica: one of the new copy beside it.
     CrashLoop,
     /// The replica has failed and will not be restarted.
     ReplicaFailed,
@@ -105,6 +105,8 @@ pub enum StatusReason {
     WaitingForWave,
     /// The job waits for cleaner electricity. This is no problem.
     Deferred,
+    /// A new copy is starting beside this one on its node. This is no problem.
+    NextCopyStarting,
     /// Only the cluster's leader has reported the replica's phase, not yet its node.
     ReportedByLeader,
     /// A reason that a later release has added.
@@ -145,6 +147,7 @@ impl StatusReason {
             | Self::Scheduling
             | Self::WaitingForWave
             | Self::Deferred
+            | Self::NextCopyStarting
             | Self::ReportedByLeader
             | Self::Other => None,
         }

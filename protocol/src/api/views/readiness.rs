@@ -2,7 +2,8 @@
 //! both follow this judgement.
 
 use super::{
-    AppView, Condition, ConditionStatus, JobKind, ReplicaPhase, ReplicaView, RolloutPhase, StatusReason,
+    AppView, Condition, ConditionStatus, JobKind, Problem, ReplicaPhase, ReplicaView, RolloutPhase,
+    StatusReason,
 };
 
 /// The state of a change. Each text names what it waits for, or what has failed.
@@ -42,6 +43,15 @@ impl AppView {
     #[must_use]
     pub fn progressing(&self) -> Option<&Condition> {
         self.conditions.iter().find(|it| it.kind == "Progressing" && it.status == ConditionStatus::True)
+    }
+
+    /// Returns the problem of a job without a schedule whose run has failed.
+    #[must_use]
+    pub fn failed_job(&self) -> Option<&Problem> {
+        self.problems.iter().find(|problem| {
+            let kind = problem.service.as_ref().and_then(|service| self.job_kind(service));
+            problem.reason == StatusReason::JobFailed && kind == Some(JobKind::Once)
+        })
     }
 
     /// Decides whether the application is ready in `generation`, the version number of its specification, or in a

@@ -83,7 +83,7 @@ impl Size {
     fn setting(&self) -> String {
         format!(
             "{} clusters, {} applications; sites are members inside the benchmark, each with a real home as keeper \
-             and a responder in place of lead and ledger",
+             and a responder in place of leader and ledger",
             self.clusters, self.apps
         )
     }

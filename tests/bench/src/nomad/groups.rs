@@ -32,7 +32,7 @@ impl Groups {
             Ok(_) if is_version_2() => Self::Version2,
             Ok(_) => Self::Version1,
             Err(error) => {
-                eprintln!("This machine allows no control groups: {error}");
+                eprintln!("This machine allows no cgroups: {error}");
                 Self::Without
             }
         }
@@ -40,9 +40,9 @@ impl Groups {
 
     pub(super) fn describe(self) -> &'static str {
         match self {
-            Self::Without => "without control groups",
-            Self::Version1 => "with control groups of version 1",
-            Self::Version2 => "with control groups of version 2",
+            Self::Without => "without cgroups",
+            Self::Version1 => "with cgroups of version 1",
+            Self::Version2 => "with cgroups of version 2",
         }
     }
 
@@ -142,7 +142,7 @@ impl Drop for Subtree {
             std::thread::sleep(Duration::from_millis(20));
         }
         for folder in &self.folders {
-            eprintln!("codeco-bench: cannot remove the control group {}", folder.display());
+            eprintln!("codeco-bench: cannot remove the cgroup {}", folder.display());
         }
     }
 }

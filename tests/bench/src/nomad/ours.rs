@@ -38,7 +38,8 @@ impl Orchestrator for Codeco {
 
     fn workers(&self) -> Result<Vec<u32>, Error> {
         let clusters: Vec<ClusterView> = self.0.get(&["clusters"])?;
-        let lead = clusters.into_iter().find_map(|cluster| cluster.lead).ok_or("the cluster has no lead")?;
+        let lead =
+            clusters.into_iter().find_map(|cluster| cluster.lead).ok_or("the cluster has no leader")?;
         let others = self.0.fleet.agents().iter().filter(|agent| agent.name != lead.as_str());
         Ok(others.filter_map(LocalAgent::pid).collect())
     }

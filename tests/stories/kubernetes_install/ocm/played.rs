@@ -299,7 +299,7 @@ pub(super) fn addon_agrees_with_ocms_definitions_and_the_rules_of_a_work_agent()
 
     till["spec"]["placement"]["partitionPolicy"] = "fence".into();
     apply(cluster, &till);
-    await_output(cluster, status, "it cannot travel as a ManifestWork: it has the policy fence");
+    await_output(cluster, status, "it cannot be sent as a ManifestWork: it has the policy fence");
     assert_eq!(the_work(&stage)["spec"], delivered["spec"], "the version before it stays");
 
     kubectl(cluster, "-n shop delete codecoapp till --wait=false").unwrap();

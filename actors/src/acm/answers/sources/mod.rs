@@ -111,7 +111,7 @@ impl MemberFleet {
         if let Some(wanted) = &filter.cluster
             && self.is_unreported(&*self.survey_of(Some(wanted)).await, wanted)
         {
-            let message = format!("cluster {wanted} is unknown without a hub: no agent has heard of it");
+            let message = format!("cluster {wanted} is unknown without a hub: no agent knows it");
             return Err(unreported(wanted, message));
         }
         let warning = self.warn_of_other_clusters(&filter).await;

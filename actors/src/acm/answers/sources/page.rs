@@ -131,7 +131,7 @@ impl<'a> Page<'a> {
             && self.classes.keys().any(|class| self.shows_class(class))
         {
             self.warnings.push(format!(
-                "{}: not heard since the answering member started, so the sources there are unknown, and not listed",
+                "{}: unreachable since the answering member started, so the sources there are unknown, and not listed",
                 named(cluster, &nodes)
             ));
         }
@@ -242,7 +242,7 @@ impl<'a> Page<'a> {
     fn problems_of(&self, node: &Reporter, fact: Option<&NodeSources>) -> Vec<String> {
         let mut problems = Vec::new();
         if fact.is_none() && !node.has_classes && self.classes.keys().any(|class| self.shows_class(class)) {
-            problems.push("the classes of sources have not arrived".to_owned());
+            problems.push("the source classes have not arrived".to_owned());
         }
         for (class, report) in fact.iter().flat_map(|fact| &fact.classes) {
             if report.watch() == WatchState::Blind {
@@ -413,7 +413,7 @@ fn why_unknown(watcher: &Reporter, report: &ClassReport) -> String {
     let name = &watcher.name;
     if !watcher.is_heard {
         let silence = span_in_words(Micros(watcher.age_ms.saturating_mul(1_000)));
-        format!("node {name} has not been heard for {silence}")
+        format!("node {name} has been unreachable for {silence}")
     } else if report.watch() == WatchState::Blind {
         format!("node {name} cannot tell: {}", blindness(report))
     } else {

@@ -232,7 +232,7 @@ fn sources_of_a_silent_node_are_unknown_unless_another_lists_them() {
     assert_eq!(lines(&list), ["a press/7 n2 Stale", "a press/8 n1 Unknown", "a camera/c n1 Unknown"]);
     let camera = &list.items[2];
     assert_eq!((camera.last_state, camera.age_ms), (Some(SourceStatus::Fresh), 300_000));
-    assert_eq!(camera.message.as_deref(), Some("node n1 has not been heard for 5 min"));
+    assert_eq!(camera.message.as_deref(), Some("node n1 has been unreachable for 5 min"));
 }
 
 #[test]
@@ -248,7 +248,8 @@ fn node_that_fell_silent_before_the_member_started_is_named_where_it_could_have_
     assert_eq!(
         warnings(&fleet, Filter::default()),
         [
-            "node a/off: not heard since the answering member started, so the sources there are unknown, and not listed"
+            "node a/off: unreachable since the answering member started, so the sources there are unknown, and \
+             not listed"
         ]
     );
     assert_eq!(warnings(&fleet, Filter { node: "on".parse().ok(), ..Filter::default() }), [""; 0]);
@@ -274,7 +275,7 @@ fn blind_connectors_sources_left_out_and_old_agents_are_said() {
         [
             "node a/n2: 44 sources of the class meter are left out: a node lists at most 256",
             "nodes n1, n2 of cluster a: the sources of the class press are unknown: connection refused",
-            "node b/old: the classes of sources have not arrived",
+            "node b/old: the source classes have not arrived",
         ]
     );
 }

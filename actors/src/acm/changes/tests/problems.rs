@@ -41,8 +41,27 @@ fn stalled_version_stops_its_rollout_at_once_only_if_it_fails() {
         let state = assess(&case, ReplicaView { restarts: 1, ..slow.clone() });
         assert_eq!((reasons(&state), state.problems[0].cause), (vec![R::RolloutStopped], Some(R::CrashLoop)));
     }
+    case.waited = Micros::from_secs(60);
+    let probed = ReplicaView { reason: Some(R::NotReady), ..slow.clone() };
+    assert_eq!(assess(&case, probed).health, AppHealth::Changing);
     case.waited = Micros::from_secs(600);
     assert_eq!(assess(&case, slow).problems[0].cause, Some(R::NotReady));
+}
+
+#[test]
+fn new_copy_beside_the_old_one_stops_its_rollout_at_once_only_if_it_crashes() {
+    let mut case = Case::new();
+    case.waited = Micros::from_secs(15);
+    case.lineage.failed_versions.push(web(0).0);
+    case.lineage.outdated.insert((web(0).0, 1));
+    case.lineage.blocked.insert(web(0));
+    let assess =
+        |reason| case.judge(2, &[ReplicaView { reason: Some(reason), ..of_generation(1, P::Running) }]);
+    let slow = assess(R::NextCopyStarting);
+    assert_eq!((slow.health, reasons(&slow)), (AppHealth::Changing, vec![]));
+    let crashed = assess(R::CrashLoop);
+    assert_eq!(reasons(&crashed), [R::RolloutStopped]);
+    assert_eq!(crashed.problems[0].replica_with_log(), Some((&web(0).0, 0)));
 }
 
 #[test]

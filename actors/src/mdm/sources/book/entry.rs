@@ -138,13 +138,16 @@ impl Entry {
                 if !is_usable {
                     add_problem(
                         head,
-                        "a source is left out: its id, address or device is no short line of text",
+                        "a source is left out: its id, address or device is too long or not a single line",
                     );
                 }
                 continue;
             }
             if !complete(&mut source, &self.choice.class) {
-                add_problem(head, "attributes are left out: they are too many, or no short lines of text");
+                add_problem(
+                    head,
+                    "attributes are left out: there are too many, or they are too long or not single lines",
+                );
             }
             let earlier = self.sources.get(&source.id);
             sources.entry(source.id.clone()).or_insert_with(|| stamped(now, source, earlier));

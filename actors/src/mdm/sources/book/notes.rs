@@ -73,7 +73,7 @@ impl Notes {
         let (kind, reason, message) = match source.state() {
             SourceState::Fresh => (EventType::Normal, "SourceAppeared", "is fresh"),
             SourceState::Stale => {
-                (EventType::Warning, "SourceStale", "is silent for longer than its class allows")
+                (EventType::Warning, "SourceStale", "has sent no data for longer than its class allows")
             }
             SourceState::Gone => (EventType::Warning, "SourceGone", "is gone"),
             SourceState::Unknown => return,

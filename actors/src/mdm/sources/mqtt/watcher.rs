@@ -60,7 +60,7 @@ pub(super) enum Fault {
     Credentials,
     #[error("it refuses the connection with code {0}")]
     Refused(u8),
-    #[error("it refuses the subscription; check the user's rights to the topic")]
+    #[error("it refuses the subscription; check the user's permissions for the topic")]
     Subscription,
     #[error("the user name, the password or the topic is too long for MQTT")]
     TooLong,

@@ -33,12 +33,12 @@ interface Flow {
 
 function flowOf(channel: ChannelView, reports: TrafficView[]): Flow {
   const traffic = reports.filter(({ name, from }) => name === channel.name && from === channel.from);
-  const nearest = traffic
-    .map((sender) =>
-      Math.min(...sender.receivers.flatMap(({ node, rttUs }) => (node === sender.node ? 0 : (rttUs ?? [])))),
-    )
-    .filter(Number.isFinite);
-  const delayUs = nearest.length === 0 ? undefined : highest(nearest, (rtt) => rtt) / 2;
+  const nearest = traffic.map((sender) =>
+    Math.min(...sender.receivers.flatMap(({ node, rttUs }) => (node === sender.node ? 0 : (rttUs ?? [])))),
+  );
+  // The delay is that of the farthest sender, so it is unknown while one is not measured.
+  const isMeasured = nearest.length > 0 && nearest.every(Number.isFinite);
+  const delayUs = isMeasured ? highest(nearest, (rtt) => rtt) / 2 : undefined;
   const target = channel.toApp == null ? channel.to : `${channel.toApp}/${channel.to}`;
   const flow = { channel, target, traffic, delayUs };
   const status = (["Down", "NoReceiver", "Up", "Idle"] as const).find((it) =>

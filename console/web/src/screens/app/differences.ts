@@ -45,8 +45,8 @@ export function splitContents(manifest: unknown): { rest: unknown; digests: Map<
 /** Returns the changes of what travels, in words. Their digests would tell a person nothing. */
 export function objectChanges(from: Map<string, unknown>, to: Map<string, unknown>) {
   const changeOf = (object: string) => {
-    if (!from.has(object)) return "begins to travel";
-    return to.has(object) ? "content changed" : "travels no longer";
+    if (!from.has(object)) return "now propagated";
+    return to.has(object) ? "content changed" : "no longer propagated";
   };
   return [...new Set([...from.keys(), ...to.keys()])]
     .filter((object) => from.get(object) !== to.get(object))

@@ -40,11 +40,12 @@ function State({ cell }: { cell: ClusterCell }) {
 
 function Voters({ cluster }: { cluster: ClusterView }) {
   if (cluster.electorate == null) return <Absent />;
+  const isReported = cluster.status === "Ready" || cluster.status === "Degraded";
   return (
     <span class="chips">
       {cluster.electorate.voters.map(({ node, answers, witness }) => (
         <a key={node} class="chip" href={nodeLink(cluster.name, node)}>
-          <Status tone={answers ? "well" : "silent"}>
+          <Status tone={!answers ? "silent" : isReported ? "well" : "unknown"}>
             {node}
             {witness && ", witness"}
             {!answers && ", unreachable"}

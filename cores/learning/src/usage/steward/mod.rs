@@ -145,33 +145,37 @@ impl fmt::Display for StewardNote {
         };
         match self {
             Self::Lowered { from, to } => {
-                write!(f, "it is promised {}: a week of its use shows that this is enough", change(from, to))
+                write!(
+                    f,
+                    "its reservation is {}: a week of usage shows that this is enough",
+                    change(from, to)
+                )
             }
             Self::Raised { from, to } => {
-                write!(f, "it is promised {}: it is expected to use more than before", change(from, to))
+                write!(f, "its reservation is {}: it is expected to use more than before", change(from, to))
             }
             Self::Restored { from, to } => write!(
                 f,
-                "it is promised {}: its request counts, because its use has no whole week, or its node does \
-                 not measure or learn",
+                "its reservation is {}: its request applies, because less than a week of usage is known, or its \
+                 node does not measure or learn",
                 change(from, to)
             ),
             Self::Outgrown { shortage: Shortage::Cpu, needs, promise } => write!(
                 f,
-                "it needs {} of CPU and is promised {}, and its node's CPU is nearly all in use: it moves if it may run \
-                 beside a successor, and another node has room",
+                "it needs {} of CPU and has {} reserved, and its node's CPU is nearly all in use: it moves if \
+                 it may run beside a successor, and another node has capacity",
                 needs.cpu, promise.cpu
             ),
             Self::Outgrown { shortage: Shortage::Memory, needs, promise } => write!(
                 f,
-                "it needs {} of memory and is promised {}, and its node has no more to promise: it moves if it may run \
-                 beside a successor, and another node has room",
+                "it needs {} of memory and has {} reserved, and its node has no more to reserve: it moves if it \
+                 may run beside a successor, and another node has capacity",
                 needs.memory, promise.memory
             ),
             Self::Evicted { used, promise, expected, capacity } => write!(
                 f,
-                "it uses {used} of memory and is promised {promise}, and at this rate its node is about to need {expected} of \
-                 its {capacity}: it is ended, so that its neighbours keep their memory"
+                "it uses {used} of memory and has {promise} reserved, and at this rate its node is about to \
+                 need {expected} of its {capacity}: it is evicted, so that its neighbours keep their memory"
             ),
         }
     }

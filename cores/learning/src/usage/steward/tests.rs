@@ -448,6 +448,6 @@ fn outgrown_replica_stays_listed_until_it_has_fitted_three_times_in_a_row() {
 #[test]
 fn note_on_a_reservation_names_only_the_resources_that_change() {
     let note = |to| StewardNote::Lowered { from: amount(500, 64), to }.to_string();
-    assert!(note(amount(100, 64)).contains("promised 100m of CPU in place of 500m:"));
-    assert!(note(amount(500, 32)).contains("promised 32Mi of memory in place of 64Mi:"));
+    assert!(note(amount(100, 64)).contains("reservation is 100m of CPU in place of 500m:"));
+    assert!(note(amount(500, 32)).contains("reservation is 32Mi of memory in place of 64Mi:"));
 }

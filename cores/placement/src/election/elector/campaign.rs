@@ -228,7 +228,7 @@ impl Elector {
         if own_lease_expired && from != self.me().member {
             self.step_down(
                 now,
-                "a majority of the voters did not answer, and another member runs for election",
+                "a quorum of voters did not answer, and another member runs for election",
                 out,
             );
         }
@@ -261,7 +261,7 @@ impl Elector {
         } else if previously_promised != term {
             // A vote for a new term, not a renewal.
             out.push(ElectorOutput::Journal(ElectionRecord::Promised(term)));
-            self.step_down(now, "voted for another lead", out);
+            self.step_down(now, "voted for another leader", out);
             self.backoff.on_term_start(now, previous_lease_end, lease.duration);
             self.randomize_election_delay();
         }
@@ -339,18 +339,18 @@ impl Elector {
         }
         let is_newer = term > self.voter_state.promised() && electorate.version() > own_electorate.version();
         if electorate.replaces(own_electorate) && Rule::ReplacedVotersStayReplaced.is_enabled() {
-            self.step_down(now, "an operator has replaced the electorate", out);
+            self.step_down(now, "an operator has replaced the voters", out);
             self.store_replacement(electorate.clone(), out);
         } else if is_newer && own_electorate.contains(self.me()) {
             // An ordinary change may never be committed, so it is not journalled.
             self.removed_in_version = Some(electorate.version());
-            self.step_down(now, "another electorate has taken over", out);
+            self.step_down(now, "another set of voters has taken over", out);
         }
     }
 
     /// Makes this member the only voter, at an operator's request.
     pub(super) fn impose(&mut self, now: BootTime, version: u64, term: Term, out: &mut Vec<ElectorOutput>) {
-        self.step_down(now, "an operator has replaced the electorate", out);
+        self.step_down(now, "an operator has replaced the voters", out);
         let known_version =
             self.electorate.as_ref().map_or(0, Electorate::version).max(self.removed_in_version.unwrap_or(0));
         let electorate = Electorate::imposed(self.me(), version.max(known_version));

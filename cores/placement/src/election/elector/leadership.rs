@@ -166,7 +166,7 @@ impl Elector {
         let grace = Micros((self.config.lead.pace().duration.0 / 2).saturating_add(extra_grace));
         let grace_is_over = leadership.elected && now >= leadership.decides_until() + grace;
         if grace_is_over {
-            self.step_down(now, "a majority of the voters does not answer", out);
+            self.step_down(now, "a quorum of voters does not answer", out);
             self.withdraw(now);
             return;
         }
@@ -373,7 +373,7 @@ impl Elector {
         let me = self.me();
         let RaftRole::Leader(leadership) = &mut self.role else { return };
         let accepted = self.voter_state.accept(at);
-        debug_assert_eq!(accepted, Ok(at), "a lead's own records are in order");
+        debug_assert_eq!(accepted, Ok(at), "a leader's own records are in order");
         leadership.quorum.on_stored(me, at);
         let bytes = wire::encode(&entry).ok().filter(|bytes| bytes.len() <= PAGE_BYTES_MAX);
         leadership.log.push_back((at.sequence, bytes));

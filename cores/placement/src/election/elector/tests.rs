@@ -180,7 +180,7 @@ fn successor_of_a_dead_lead_has_its_records() {
     net.advance(Micros::from_secs(6));
     assert_eq!(net.lead(), second);
     let (old_lead_position, new_lead_position) = (net.electors[&first].last(), net.electors[&second].last());
-    assert_eq!(old_lead_position, new_lead_position, "the old lead has caught up");
+    assert_eq!(old_lead_position, new_lead_position, "the old leader has caught up");
 }
 
 #[test]
@@ -291,7 +291,7 @@ fn slow_elections_slow_down_after_repeated_failures_until_a_term_is_stable() {
         net.cut_off = vec![lead];
         while net.leads().iter().all(|other| *other == lead) {
             net.advance(Micros::from_millis(10));
-            assert!(net.now.since(began) < Micros::from_secs(10), "no new lead was elected");
+            assert!(net.now.since(began) < Micros::from_secs(10), "no new leader was elected");
         }
         net.cut_off.clear();
         net.advance(Micros::from_millis(200));

@@ -105,7 +105,7 @@ impl Fixture {
         assert_eq!(offers(&fixture.answer_bids(&asked, WEST)), [(WEST, term(1, WEST), MandateId(2))]);
         assert!(fixture.recalls_after(Micros::from_secs(1)).is_empty(), "the second copy is not ready");
         fixture.report_ready(WEST, 2, 1);
-        assert!(fixture.recalls_after(Micros::from_secs(1)).is_empty(), "the first is not heard");
+        assert!(fixture.recalls_after(Micros::from_secs(1)).is_empty(), "the first is unreachable");
         fixture.report_ready(EAST, 1, attempt);
         fixture
     }

@@ -256,7 +256,7 @@ fn replica_of_a_silent_node_gets_no_advice_about_other_nodes() {
     let mut fixture = placed_on_each_node("");
     let sent = fixture.return_mandate(EAST, 0);
     let warning = refuse_on_each_node(&mut fixture, sent, FilterReason::Silent(None));
-    assert_eq!(warning.as_deref(), Some("1 candidate: 1 not heard since this lead took over"));
+    assert_eq!(warning.as_deref(), Some("1 candidate: 1 unreachable since this leader took over"));
 }
 
 #[test]

@@ -47,7 +47,10 @@ impl Run {
         match (self.halt, self.phase, policy.waves.get(self.wave)) {
             (Some(Halt::Failed), ..) => format!("it has failed in {}", self.names_in(SiteState::Failed)),
             (Some(Halt::Silenced), ..) => {
-                format!("{} fell silent after getting it", names(silenced.map(|(cluster, _)| cluster)))
+                format!(
+                    "{} became unreachable after receiving it",
+                    names(silenced.map(|(cluster, _)| cluster))
+                )
             }
             (Some(Halt::Unready), ..) => {
                 format!("it is not known to be ready in {}", self.names_in(SiteState::Unready))

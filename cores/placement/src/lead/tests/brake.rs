@@ -18,7 +18,7 @@ impl Harness {
         let (node, token) = harness.place_replica(partition);
         assert_eq!(node, N1);
         let sent = harness.advance_with_only(LONG, &[N4]);
-        assert_eq!(find_reserve(&sent), None, "the lead may be the one that is cut off");
+        assert_eq!(find_reserve(&sent), None, "the leader may be the one that is cut off");
         (harness, token)
     }
 

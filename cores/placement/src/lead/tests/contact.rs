@@ -118,7 +118,7 @@ fn new_lead_grants_no_lease_for_a_lost_after_replica_before_its_home_answers() {
     let granted = |sent: &[(MemberId, M)]| sent.iter().any(|(_, m)| matches!(m, M::LeaseGrant { .. }));
     assert!(!granted(&harness.request_lease(N1, 900, harness.held(token))), "the home is being asked");
     let sent = harness.tick_after(Micros::from_secs(1));
-    assert!(has_close(&sent), "never heard is not heard just now: {sent:?}");
+    assert!(has_close(&sent), "never heard is unreachable just now: {sent:?}");
 }
 
 #[test]

@@ -68,7 +68,7 @@ fn checkpoint_survives_a_takeover_and_is_fresh_only_for_the_next_copy() {
     harness.join_node(N2, 800);
     harness.advance(Micros::from_secs(4), N2, &[]);
     harness.request_lease(N1, 1_000, vec![]);
-    let second = harness.stage().placement().expect("placed anew");
+    let second = harness.stage().placement().expect("rescheduled");
     let fresh = Checkpoint { reference: reference_seven(), fresh: true };
     assert_eq!(harness.commit_copy(second.node, second.token), Some(fresh));
 
@@ -130,7 +130,7 @@ fn late_checkpoint_is_passed_on_as_stale_unless_a_newer_one_exists() {
     let stopped =
         |token| M::Closed { replica: replica(), token, reason: ClosedReason::Stopped, free: size(800) };
     harness.offer_fenced(3);
-    let (node, third) = find_reserve(&harness.receive(N2, stopped(second))).expect("placed anew");
+    let (node, third) = find_reserve(&harness.receive(N2, stopped(second))).expect("rescheduled");
     let stale = Checkpoint { reference: reference_seven(), fresh: false };
     assert_eq!(harness.commit_copy(node, third), Some(stale));
 
@@ -138,7 +138,7 @@ fn late_checkpoint_is_passed_on_as_stale_unless_a_newer_one_exists() {
     harness.offer_fenced(4);
     harness.receive(node, M::Left { replica: replica(), token: third, reference: eight.clone() });
     harness.receive(N1, late_message);
-    let (node, fourth) = find_reserve(&harness.receive(node, stopped(third))).expect("placed anew");
+    let (node, fourth) = find_reserve(&harness.receive(node, stopped(third))).expect("rescheduled");
     assert_eq!(harness.commit_copy(node, fourth), Some(Checkpoint { reference: eight, fresh: true }));
 }
 

@@ -81,7 +81,7 @@ fn new_term_waits_out_an_already_lost_node_again() {
     // A node reports a higher term, which makes the lead start a new one.
     harness.receive(N2, M::Stale { highest: harness.lead.term().next_for(N2) });
     harness.send_report(N2, 800, vec![]);
-    assert!(!harness.lead.is_ready(), "another lead may have heard of it");
+    assert!(!harness.lead.is_ready(), "another leader may have heard of it");
     harness.advance(Micros::from_secs(4), N2, &[]);
     assert!(harness.lead.is_ready());
 }

@@ -480,7 +480,7 @@ fn profile_from_a_home_replaces_the_previous_one_only_if_it_covers_a_day() {
 
 #[test]
 fn explanation_of_admission_by_usage_names_the_measured_hours_until_a_week_is_complete() {
-    for (hours, expected) in [(5, "(5 of 168 hours"), (48, "(48 of 168 hours"), (168, "n1 promises it")] {
+    for (hours, expected) in [(5, "(5 of 168 hours"), (48, "(48 of 168 hours"), (168, "n1 reserves")] {
         let mut cluster = Cluster::new(&[N1]);
         cluster.learn("s", &profile(hours, |_| 5));
         cluster.place(&id("s", 0), asking(1_500, BY_USE));
@@ -565,10 +565,7 @@ fn explanation_names_the_reduced_reservation_and_no_node_whose_load_stays_low() 
     cluster.learn("s", &profile(168, |_| 50));
     cluster.place(&id("s", 0), asking(1_500, BY_USE));
     let explanation = cluster.explanation();
-    assert!(
-        explanation.contains("n1 promises it 50m and") && !explanation.contains("not on"),
-        "{explanation}"
-    );
+    assert!(explanation.contains("n1 reserves 50m and") && !explanation.contains("not on"), "{explanation}");
 }
 
 #[test]

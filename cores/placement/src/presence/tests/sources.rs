@@ -357,7 +357,10 @@ fn copy_without_another_source_stays_says_why_and_lets_its_lead_rest() {
     site.plug(&[]);
     site.cluster.run(MINUTE);
     let reason = &site.mandate(1).without_source().unwrap().reason;
-    assert_eq!(reason, "camera/A1 on n2: gone; no node of its cluster has a fresh source for it, and room");
+    assert_eq!(
+        reason,
+        "camera/A1 on n2: gone; no node of its cluster has both a fresh source and capacity for it"
+    );
     site.cluster.work = Work::default();
     site.cluster.run(MINUTE);
     let work = site.cluster.work;

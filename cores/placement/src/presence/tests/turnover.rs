@@ -85,7 +85,7 @@ impl Cluster {
         let end = self.now + Micros::from_secs(seconds);
         while self.run_until(end.since(self.now), |cluster| cluster.lead_id().is_none()).is_some() {
             let gap = self.run_until(Micros(20 * LATENCY.0), |cluster| cluster.lead_id().is_some());
-            assert!(gap.is_some(), "no lead at {:?}", self.now);
+            assert!(gap.is_some(), "no leader at {:?}", self.now);
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::agent::channels::Ground;
 use crate::guard::likely_addresses;
 
 /// The problem of a port that a copy wants, and that its cluster's list lacks.
-const UNLISTED: &str = "the cluster's lead has not listed it";
+const UNLISTED: &str = "the cluster's leader has not listed it";
 
 /// Returns an endpoint of a service without an address or a port. The member that has asked names the node.
 fn endpoint(key: &ServiceKey, kind: EndpointKind) -> ServiceEndpointView {

@@ -71,7 +71,8 @@ fn assign(mut wishes: Vec<NodePort>, before: &[NodePort]) -> (Vec<NodePort>, Vec
 pub(super) fn load(state: &Path) -> Vec<NodePort> {
     let Ok(bytes) = std::fs::read(state.join(FILE)) else { return Vec::new() };
     let stored = Extension { number: NodePortsFact::NUMBER, bytes: bytes.into() }.get::<NodePortsFact>();
-    let stored = stored.inspect_err(|error| tracing::warn!(%error, "exposed ports wait for the lead's list"));
+    let stored =
+        stored.inspect_err(|error| tracing::warn!(%error, "exposed ports wait for the leader's list"));
     stored.ok().flatten().unwrap_or_default().ports()
 }
 
@@ -140,7 +141,7 @@ impl WayIn {
                 atomic_file::replace(&state.join(FILE), &bytes[..], atomic_file::PRIVATE, Durability::Synced)
             });
             if let Ok(Err(error)) = stored.await {
-                tracing::warn!(%error, "after a restart, exposed ports will wait for the lead's list");
+                tracing::warn!(%error, "after a restart, exposed ports will wait for the leader's list");
             }
         }
     }

@@ -99,7 +99,7 @@ impl Known<'_> {
             let Some(binding) = bound.iter().find(|binding| binding.class == need.class) else {
                 if !need.preferred {
                     return Lookup::Refused(format!(
-                        "it needs a source of class {}, and its lead has chosen none; upgrade the cluster's agents",
+                        "it needs a source of class {}, and its leader has chosen none; upgrade the cluster's agents",
                         need.class
                     ));
                 }

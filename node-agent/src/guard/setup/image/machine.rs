@@ -43,6 +43,6 @@ pub(crate) fn check_machine() -> CheckView {
         true => (Verdict::Ok, "all are there".to_owned()),
         false => (Verdict::Failed, missing.join(", and ")),
     };
-    CheckView::new("runc", verdict, "looked for runc, overlayfs and the rights of root", found)
+    CheckView::new("runc", verdict, "looked for runc, overlayfs and root permissions", found)
         .with_fix("no container starts on this node until then; or start its agent with --runtime process")
 }

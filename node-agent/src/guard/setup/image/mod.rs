@@ -156,7 +156,7 @@ pub(super) fn prepare(
         .map_err(|error| format!("its files on the node's disk cannot be watched: {error}"))?;
 
     let (group, unset_limits) = ContainerGroup::open_for_runc(base_env, &Limit::all_of(container))
-        .map_err(|error| format!("it gets no control group, which runc needs: {error}"))?;
+        .map_err(|error| format!("it gets no cgroup, which runc needs: {error}"))?;
     for problem in unset_limits {
         shim::log_error(problem);
     }

@@ -189,7 +189,7 @@ impl Entrance {
         let namespaces = [File::open(process.join("ns/pid"))?, File::open(process.join("ns/mnt"))?];
         // The program's pid may have passed to a workload, whose runc must not be run.
         if rights_of(&process)? != rights_of(Path::new("/proc/self"))? {
-            return Err(io::Error::other("its init has other rights than the agent"));
+            return Err(io::Error::other("its init has other permissions than the agent"));
         }
         Ok(Some(Self { bundle: Bundle::announced(&fs::read(sign)?), namespaces }))
     }

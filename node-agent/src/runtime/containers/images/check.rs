@@ -54,7 +54,7 @@ pub(super) async fn check(socket: &Path, high_percent: u8) -> CheckView {
         Ok(used) => view(
             if used > u64::from(high_percent) { Verdict::Warning } else { Verdict::Ok },
             format!("its snapshotter is {name}, on a disk that is {used} % full"),
-            "make room on that disk: the agent removes only unused images that it has pulled",
+            "free space on that disk: the agent removes only unused images that it has pulled",
         ),
         Err(error) => view(
             Verdict::Failed,

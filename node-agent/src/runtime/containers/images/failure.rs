@@ -99,7 +99,7 @@ impl fmt::Display for Failure {
             ImageFailure::RegistryUntrusted => {
                 "the registry speaks plain HTTP or has an unknown certificate, see docs/reference/runtimes.md"
             }
-            ImageFailure::DiskFull => "the node's disk has no room for it",
+            ImageFailure::DiskFull => "the node's disk has no space for it",
             ImageFailure::ContainerdUnusable => "containerd does not serve this node, see `codeco doctor`",
             ImageFailure::PullFailed => "containerd reports a failure",
         };

@@ -142,7 +142,7 @@ impl Images {
                 reason: "ImageRemoved",
                 object_kind: "Node",
                 object: member.name.clone(),
-                message: format!("removed the unused image {} to make room", shortened(name)),
+                message: format!("removed the unused image {} to free disk space", shortened(name)),
             });
         }
         Ok(())

@@ -134,7 +134,7 @@ impl CallLog {
         let known = self.known.lock();
         let senders = ipv4(entrance).and_then(|entrance| known.senders.get_key_value(&entrance));
         let Some((entrance, senders)) = senders else {
-            return Caller::Unknown("the sender has no control group of version 2".to_owned());
+            return Caller::Unknown("the sender has no cgroup of version 2".to_owned());
         };
         let Some(reader) = &known.reader else {
             return Caller::Unknown(known.problem.clone().unwrap_or_default());
@@ -178,6 +178,6 @@ fn look_up(reader: &Reader, call: Call, senders: &BTreeMap<u64, CopyId>) -> io::
     for (group, copy) in senders {
         latest = latest.max(reader.recency(call, *group)?.map(|recency| (recency, copy)));
     }
-    let unknown = || Caller::Unknown("the kernel's note of the call is too old, or found no room".to_owned());
+    let unknown = || Caller::Unknown("the kernel's note of the call is too old, or was dropped".to_owned());
     Ok(latest.map_or_else(unknown, |(_, copy)| Caller::Copy(copy.clone())))
 }

@@ -39,9 +39,7 @@ pub(super) struct ProcessMeter {
 impl Inits {
     pub(super) fn of_guard(guard: u32) -> Result<Self, String> {
         if !Path::new("/proc/thread-self/children").exists() {
-            return Err(
-                "its agent may not make control groups, and its kernel lacks CONFIG_PROC_CHILDREN".into()
-            );
+            return Err("its agent may not make cgroups, and its kernel lacks CONFIG_PROC_CHILDREN".into());
         }
         let mut inits: BTreeMap<Vec<u8>, Vec<u32>> = BTreeMap::new();
         for pid in children_of(guard) {

@@ -8,14 +8,17 @@ use codeco_protocol::api::DecisionView;
 const MOVES: [(&str, &str); 15] = [
     (cause_words::NODE_LOST, "moved there because its node was lost"),
     // A new lead does not know where copies ran, so it cannot tell a lost one from one that had yet to start.
-    (cause_words::NEW_LEAD, "placed there after a change of lead, because no node that answered had a copy"),
+    (
+        cause_words::NEW_LEAD,
+        "placed there after a change of leader, because no node that answered had a copy",
+    ),
     (cause_words::NODE_FORGOTTEN, "moved there because its node was removed"),
     (cause_words::DRAINED, "moved there because its node was drained"),
-    (cause_words::NODE_RESTARTED, "placed anew because its node restarted"),
-    (cause_words::COPY_LOST, "placed anew because its node no longer had the copy"),
-    (cause_words::REJECTED, "placed anew because a node could not run it"),
-    (cause_words::PREEMPTED, "placed anew because a replica of a higher class took its place"),
-    (cause_words::MAKES_ROOM, "moved there to make room for other replicas"),
+    (cause_words::NODE_RESTARTED, "rescheduled because its node restarted"),
+    (cause_words::COPY_LOST, "rescheduled because its node no longer had the copy"),
+    (cause_words::REJECTED, "rescheduled because a node could not run it"),
+    (cause_words::PREEMPTED, "rescheduled because a replica of a higher class took its place"),
+    (cause_words::MAKES_ROOM, "moved there to free capacity for other replicas"),
     (cause_words::OUTGROWN, "moved there because it needed more than its node could give"),
     (cause_words::SOURCE_LOST, "placed there because its source was gone or stale"),
     (

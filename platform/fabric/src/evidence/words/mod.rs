@@ -8,7 +8,7 @@ mod tests;
 use codeco_protocol::api::{Candidate, DecisionLevel, DecisionView, FilterCount, ScorePart};
 
 pub use causes::{cause, departure, follows_offer};
-use readings::{Reading, label, reading};
+use readings::{Reading, advantage_in, label, reading};
 
 /// Gives each part of the scores its `label` and `text`. Records leave them out, since they follow from the rest.
 pub fn describe_parts(candidates: &mut [Candidate]) {
@@ -49,7 +49,7 @@ pub fn noun(level: DecisionLevel) -> &'static str {
     }
 }
 
-/// Returns the grounds of a decision, to follow the name of the chosen place: `0.3 W against 0.4 W on node-2`.
+/// Returns the grounds of a decision, to follow the name of the chosen place: `lower load (20 %; node-2: 50 %)`.
 #[must_use]
 pub fn grounds(decision: &DecisionView) -> String {
     let noun = noun(decision.level);
@@ -105,15 +105,13 @@ pub fn advantage(better: &Candidate, worse: &Candidate, level: DecisionLevel) ->
     let offer = (main.part == "bid").then_some("a better node on offer");
     let quoted = differences.iter().find_map(|difference| {
         let (own, theirs) = difference.readings.as_ref()?;
-        // A price is in the operator's own unit, so nothing else would tell what the number is.
-        let subject = if difference.part == "cost" { "a price of " } else { "" };
-        Some(format!("{subject}{} {place}", own.against(theirs)))
+        Some(format!("{} ({own}; {other}: {})", advantage_in(difference.part), theirs.after(own)))
     });
     match (offer, quoted) {
         (None, Some(quoted)) => quoted,
         (Some(offer), Some(quoted)) => format!("{offer}, and {quoted}"),
         (Some(offer), None) => format!("{offer} than {place}"),
-        (None, None) => format!("a slight lead over {other} in {}", label(main.part)),
+        (None, None) => format!("a slightly better score than {other} for {}", label(main.part)),
     }
 }
 
@@ -148,12 +146,12 @@ pub fn with_counted_nodes(refusal: &str) -> String {
     clauses.collect::<Vec<_>>().join("; ")
 }
 
-/// Returns each respect in which `worse` is behind `better`, the weightiest first: `power: 0.4 W against 0.3 W`.
+/// Returns each respect in which `worse` is behind `better`, the weightiest first: `power: 0.4 W, versus 0.3 W`.
 #[must_use]
 pub fn drawbacks(worse: &Candidate, better: &Candidate) -> Vec<String> {
     let describe = |difference: Difference<'_>| {
         let values = match &difference.readings {
-            Some((theirs, own)) => own.against(theirs),
+            Some((theirs, own)) => format!("{own}, versus {}", theirs.after(own)),
             None if difference.part == "bid" => "its best node suits the replica less".to_owned(),
             None => "slightly behind".to_owned(),
         };

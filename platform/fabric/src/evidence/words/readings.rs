@@ -44,12 +44,9 @@ impl Reading {
         self.amount != other.amount && self.value.zip(other.value).is_none_or(|(own, theirs)| own < theirs)
     }
 
-    pub(super) fn against(&self, other: &Self) -> String {
-        if self.meaning == other.meaning {
-            format!("{self} against {}", other.amount)
-        } else {
-            format!("{self} against {other}")
-        }
+    /// Formats this reading to follow `first`, whose meaning it does not repeat.
+    pub(super) fn after(&self, first: &Self) -> String {
+        if self.meaning == first.meaning { self.amount.clone() } else { self.to_string() }
     }
 }
 
@@ -73,6 +70,19 @@ pub(super) fn label(part: &str) -> &str {
         "advice" => "forecast",
         "use" => "learned peak",
         other => other,
+    }
+}
+
+/// Returns the words for a better score in a part.
+pub(super) fn advantage_in(part: &str) -> String {
+    match part {
+        "room" => "more headroom".to_owned(),
+        "energy" => "lower estimated power".to_owned(),
+        "spread" | "balance" => format!("better {part}"),
+        "load" | "channel delay" | "source delay" | "cost" | "carbon" | "idle" | "use" => {
+            format!("lower {}", label(part))
+        }
+        _ => format!("a better {}", label(part)),
     }
 }
 
@@ -124,7 +134,7 @@ pub(super) fn reading(
         ("channel delay", None) => Reading::percent(raw, "of the delay limit"),
         ("source delay", _) if part.note.is_empty() => Reading::new(raw, &part.unit, "to its source"),
         ("source delay", _) => Reading::new(raw, &part.unit, "to its source, through another node"),
-        ("bid", _) if part.note.is_empty() => Reading::words("as its lead rates it"),
+        ("bid", _) if part.note.is_empty() => Reading::words("as its leader rates it"),
         ("bid", _) => Reading::words(&part.note),
         ("cost", _) => Reading::new(raw / 1e3, "", "per hour"),
         ("carbon", _) => Reading::new(raw, &part.unit, "of carbon"),

@@ -23,12 +23,12 @@ fn lead(better: &Candidate, worse: &Candidate) -> String {
 fn advantage_quotes_the_values_of_the_weightiest_part() {
     let better = node("a", (0.62, 0.1), &[("load", 0.1, "cores"), ("energy", 0.3, "W")]);
     let hungry = node("b", (0.63, 0.1), &[("load", 0.11, "cores"), ("energy", 0.4, "W")]);
-    assert_eq!(lead(&better, &hungry), "0.3 W against 0.4 W on b");
+    assert_eq!(lead(&better, &hungry), "lower estimated power (0.3 W; b: 0.4 W)");
     let full = node("b", (0.8, 0.1), &[("load", 0.9, "cores"), ("energy", 0.4, "W")]);
-    assert_eq!(lead(&better, &full), "62 % of CPU reserved against 80 % on b");
+    assert_eq!(lead(&better, &full), "lower load (62 % of CPU reserved; b: 80 %)");
     assert_eq!(
         drawbacks(&full, &better),
-        ["load: 80 % of CPU reserved against 62 %", "power: 0.4 W against 0.3 W"]
+        ["load: 80 % of CPU reserved, versus 62 %", "power: 0.4 W, versus 0.3 W"]
     );
 }
 
@@ -36,7 +36,7 @@ fn advantage_quotes_the_values_of_the_weightiest_part() {
 fn load_quotes_the_same_resource_for_both_nodes() {
     let better = node("a", (0.5, 0.2), &[("load", 0.0, "cores"), ("room", 0.1, "cores")]);
     let worse = node("b", (0.4, 0.7), &[("load", 0.0, "cores"), ("room", 0.3, "cores")]);
-    assert_eq!(lead(&better, &worse), "20 % of memory reserved against 70 % on b");
+    assert_eq!(lead(&better, &worse), "lower load (20 % of memory reserved; b: 70 %)");
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn values_that_show_no_lead_are_not_quoted() {
     let better = node("a", (0.5, 0.5), &[("energy", 2.0, "W")]);
     assert_eq!(
         lead(&better, &node("b", (0.5, 0.5), &[("energy", 2.0001, "W")])),
-        "a slight lead over b in power"
+        "a slightly better score than b for power"
     );
     assert_eq!(
         lead(&better, &node("b", (0.5, 0.5), &[("energy", 2.0, "W")])),
@@ -58,7 +58,7 @@ fn assumed_value_is_called_unknown() {
     worse.parts[0].note = "unknown: the worst known value, or the limit, is assumed".to_owned();
     assert_eq!(
         lead(&node("a", (0.5, 0.5), &[("energy", 2.0, "W")]), &worse),
-        "2 W against unknown power on b"
+        "lower estimated power (2 W; b: unknown power)"
     );
 }
 

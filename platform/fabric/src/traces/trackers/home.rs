@@ -185,7 +185,7 @@ impl HomeTracker {
         let Some(Offered { cluster, refusal: Some(refusal), .. }) = placement.state.take() else {
             return self.placements.end(replica, now, Outcome::Unknown(RECALLED));
         };
-        let outcome = Outcome::failed(format_args!("{cluster} gave it back: {refusal}"));
+        let outcome = Outcome::failed(format_args!("{cluster} returned it: {refusal}"));
         match placement.token() {
             Some(_) => self.placements.end(replica, now, outcome),
             None => placement.end_step(now, outcome),

@@ -58,7 +58,9 @@ fn stage_of(placement: &Placement<Option<Attempt>>, token: Token) -> Option<Stag
 
 fn refusal(reason: &ClosedReason) -> Outcome {
     match reason {
-        ClosedReason::NoRoom(missing) => Outcome::failed(format_args!("the node has no room: {missing}")),
+        ClosedReason::NoRoom(missing) => {
+            Outcome::failed(format_args!("the node has insufficient capacity: {missing}"))
+        }
         ClosedReason::Occupied => Outcome::failed("the node still has another copy of the replica"),
         ClosedReason::AlreadyClosed => Outcome::failed("the node has already ended this attempt"),
         ClosedReason::OtherIncarnation => {
@@ -200,7 +202,7 @@ impl Tracker<Elector> for LeadTracker {
             }
             ElectorOutput::Note(ElectorNote::SteppedDown(..) | ElectorNote::HandedOver(..)) => {
                 self.offers.clear();
-                self.placements.abandon(turn.ended, "the member is no longer the lead");
+                self.placements.abandon(turn.ended, "the member is no longer the leader");
             }
             ElectorOutput::Journal(_) | ElectorOutput::Lead(_) | ElectorOutput::Note(_) => {}
         }

@@ -79,7 +79,7 @@ fn stopped_early() -> Outcome {
 }
 
 fn replaced_early() -> Outcome {
-    Outcome::failed("the copy was given up before it was ready; the next one has a trace of its own")
+    Outcome::failed("the replica was abandoned before it was ready; the next one has a trace of its own")
 }
 
 fn rejected(rejection: &Rejection) -> Outcome {

@@ -168,7 +168,7 @@ impl Cluster {
                 return Ok(());
             }
         }
-        Err(ReplayError::Stuck("the lead does not admit a new node".to_owned()))
+        Err(ReplayError::Stuck("the leader does not admit a new node".to_owned()))
     }
 
     /// Offers `apps` together, and lets a step pass. Returns the time in which the lead has chosen their nodes.
