@@ -25,15 +25,18 @@ test("differences name list items, and only the order of lists counts", () => {
   );
 });
 
-test("changes of travelling objects are told in words, and apart from the other fields", () => {
+test("changes of propagated objects are told in words, and apart from the other fields", () => {
   const entry = (kind, digest) => ({ kind, name: "db", digest });
   const bare = splitContents({ spec: {} });
   const first = splitContents({ spec: { contents: [entry("ConfigMap", "a"), entry("Secret", "b")] } });
   const second = splitContents({ spec: { contents: [entry("ConfigMap", "a"), entry("Secret", "c")] } });
   const told = (from, to) => objectChanges(from.digests, to.digests).map((it) => `${it.object} ${it.change}`);
-  assert.deepEqual(told(bare, first), ["ConfigMap/db begins to travel", "Secret/db begins to travel"]);
+  assert.deepEqual(told(bare, first), ["ConfigMap/db now propagated", "Secret/db now propagated"]);
   assert.deepEqual(told(first, second), ["Secret/db content changed"]);
-  assert.deepEqual(told(second, bare), ["ConfigMap/db travels no longer", "Secret/db travels no longer"]);
+  assert.deepEqual(told(second, bare), [
+    "ConfigMap/db no longer propagated",
+    "Secret/db no longer propagated",
+  ]);
   assert.deepEqual(differences(bare.rest, first.rest), []);
 });
 

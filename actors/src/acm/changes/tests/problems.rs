@@ -41,6 +41,7 @@ fn stalled_version_stops_its_rollout_at_once_only_if_it_fails() {
         let state = assess(&case, ReplicaView { restarts: 1, ..slow.clone() });
         assert_eq!((reasons(&state), state.problems[0].cause), (vec![R::RolloutStopped], Some(R::CrashLoop)));
     }
+    case.origin = Origin::OwnHome;
     case.waited = Micros::from_secs(60);
     let probed = ReplicaView { reason: Some(R::NotReady), ..slow.clone() };
     assert_eq!(assess(&case, probed).health, AppHealth::Changing);

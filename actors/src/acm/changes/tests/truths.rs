@@ -168,10 +168,7 @@ fn replica_without_a_cluster_is_unknown_while_its_home_is_not_heard() {
     case.origin = Origin::Backup;
     assert_eq!(case.enter(2, &rows), AppHealth::Unknown);
     let row = case.member.log.app_rows(&Reading::present(&[]), None).0.remove(0);
-    assert_eq!(
-        row.message.unwrap(),
-        "replica a/app-0/web-0 has no known cluster, and its home is unreachable"
-    );
+    assert_eq!(row.message.unwrap(), "replica a/app-0/web-0 has no known node, and its home is unreachable");
 }
 
 #[test]
