@@ -1,6 +1,10 @@
 //! Sets `CODECO_INIT_SOURCES`, a digest of the sources that a container's init is made of. Two builds of one version
 //! may differ, and `cargo run` renews only the program that it runs.
 
+// These are dependencies only for their features: see Cargo.toml.
+use regex as _;
+use rustix as _;
+
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
 use std::{fs, io};

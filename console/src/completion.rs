@@ -108,7 +108,7 @@ fn expected(words: &[String]) -> Option<Expected> {
 
 fn names_of(client: &Client, kind: Kind, namespace: &str) -> Vec<String> {
     fn list<R: Row>(client: &Client, filter: &Filter) -> Vec<String> {
-        let rows = client.list::<R>(R::PATH, filter).map(|list| list.items).unwrap_or_default();
+        let rows = client.list::<R>(R::PATH, filter).map_or_default(|list| list.items);
         rows.iter().filter_map(Row::full_name).collect()
     }
     let namespace = namespace.parse().ok().filter(|_| kind.is_namespaced());

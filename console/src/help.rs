@@ -57,13 +57,13 @@ pub(crate) fn overview(root: &Command) -> String {
     for (title, names) in GROUPS {
         groups += &format!("{title}:\n");
         for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
-            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            let about = command.get_about().map_or_default(ToString::to_string);
             let summary = about.split(". ").next().unwrap_or_default();
             groups += &format!("  {:width$}  {summary}\n", command.get_name());
         }
         groups.push('\n');
     }
-    let about = root.get_long_about().map(ToString::to_string).unwrap_or_default();
+    let about = root.get_long_about().map_or_default(ToString::to_string);
     let render = |template: &'static str| root.clone().help_template(template).render_help().to_string();
     format!(
         "{about}\n\n{}\n{groups}Options:\n{}\n{EXAMPLES}\n",

@@ -126,9 +126,8 @@ pub(crate) fn own_command() -> io::Result<Vec<OsString>> {
 
 /// Entry point of the `codeco` binary. If invoked as `codeco-agent` or `codeco-hub`, as in the images, it
 /// runs that program instead.
-#[must_use]
 pub fn program() -> ExitCode {
-    let invoked_as = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
+    let invoked_as = std::env::args_os().next().map_or_default(PathBuf::from);
     match invoked_as.file_name().and_then(|name| name.to_str()) {
         Some("codeco-agent") if std::env::args_os().nth(1).is_some_and(|first| first == "trainer") => {
             codeco_training::trainer()
@@ -143,7 +142,6 @@ pub fn program() -> ExitCode {
 
 /// Runs `codeco` with the process's arguments that follow `prefix`. A binary that embeds `codeco` passes the
 /// subcommand under which it does so.
-#[must_use]
 pub fn main_after(prefix: &[&str]) -> ExitCode {
     let set = PREFIX.set(prefix.iter().map(OsString::from).collect());
     debug_assert!(set.is_ok(), "main_after must be called only once");

@@ -18,7 +18,6 @@ struct Program {
 }
 
 /// Runs the hub with the arguments of this process.
-#[must_use]
 pub fn main() -> ExitCode {
     let Program { options, daemon } =
         parse_arguments(std::env::args_os()).unwrap_or_else(|error| error.exit());

@@ -7,7 +7,6 @@ use std::path::Path;
 use std::process::ExitCode;
 
 /// Runs the command. Only the folder itself changes owner; its contents were created by that user.
-#[must_use]
 pub fn run(arguments: &[OsString]) -> ExitCode {
     let stays = arguments.last().is_some_and(|last| last == "--stay");
     match give(&arguments[..arguments.len() - usize::from(stays)]) {

@@ -30,7 +30,6 @@ pub enum Trainer {
 }
 
 /// Runs the agent with the arguments of this process.
-#[must_use]
 pub fn main(trainer: Trainer) -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
     // Guard and shim take raw arguments, and must start before any thread does.

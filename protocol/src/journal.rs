@@ -110,7 +110,7 @@ pub enum JournalError {
 }
 
 fn mention(copy: Option<&Path>) -> String {
-    copy.map(|copy| format!(", and a copy is kept as {}", copy.display())).unwrap_or_default()
+    copy.map_or_default(|copy| format!(", and a copy is kept as {}", copy.display()))
 }
 
 /// Returns the file header, which records `writer`.

@@ -138,7 +138,7 @@ pub fn resurrected(earlier: &FleetJournals, now: &FleetJournals, app_uid: &str) 
     let is_of_app = |replica: &str| replica.rsplit_once('/').is_some_and(|(uid, _)| uid == app_uid);
     let mut violations = Vec::new();
     for (node, ledger) in &now.ledgers {
-        let earlier_promises = earlier.ledgers.get(node).map(LedgerJournal::committed).unwrap_or_default();
+        let earlier_promises = earlier.ledgers.get(node).map_or_default(LedgerJournal::committed);
         let new_promises =
             ledger.committed().into_iter().filter(|p| is_of_app(&p.replica) && !earlier_promises.contains(p));
         violations

@@ -9,7 +9,7 @@ use crate::Daemon;
 const REQUIREMENTS: &str = include_str!("../asyncua/requirements.txt");
 
 fn packages() -> PathBuf {
-    std::env::current_exe().unwrap_or_default().with_file_name("asyncua")
+    crate::outside::profile_folder().join("asyncua")
 }
 
 /// Returns the output of a line of Python, if it succeeds.

@@ -14,7 +14,7 @@ const SHA_256: &str = "9fe5f9213ecf83f24b53b27409f3e0f20e10edce36aaa0828778a57c8
 const START_WAITS_MAX: usize = 5;
 
 fn folder() -> PathBuf {
-    std::env::current_exe().unwrap_or_default().with_file_name("keycloak")
+    crate::outside::profile_folder().join("keycloak")
 }
 
 fn archive() -> PathBuf {

@@ -10,6 +10,14 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+/// Returns the folder of the running test's build profile, such as `target/debug`. Downloads there outlast the test's
+/// own folder, which changes with every dependency.
+pub(crate) fn profile_folder() -> PathBuf {
+    let test = std::env::current_exe().unwrap_or_default();
+    let profile = test.ancestors().find(|folder| folder.ends_with("build")).and_then(|build| build.parent());
+    profile.or(test.parent()).map_or_default(ToOwned::to_owned)
+}
+
 /// The module with OCM's definitions, and its checksum as in a `go.sum`.
 const OCM_API: (&str, &str) =
     ("open-cluster-management.io/api@v1.4.0", "h1:pHcuT0dljNVWqiMmwo7OjJ+CW8lZODBzAFJ5u4cgiqg=");
@@ -34,13 +42,13 @@ fn go(module: &str, arguments: &[&str]) -> Result<String, String> {
 }
 
 pub(crate) fn missing_go() -> Option<String> {
-    Command::new("go").arg("version").output().is_err().then(|| "Go 1.26 or newer".to_owned())
+    Command::new("go").arg("version").output().is_err().then(|| "Go 1.27 or newer".to_owned())
 }
 
 /// The path of Thanos' program, beside the other build products.
 #[must_use]
 pub fn thanos() -> PathBuf {
-    std::env::current_exe().unwrap_or_default().with_file_name("thanos")
+    profile_folder().join("thanos")
 }
 
 /// Builds Thanos. Go leaves an up-to-date program alone.
@@ -65,7 +73,7 @@ pub(crate) fn build_thanos() -> Result<(), String> {
 /// The path of the OpenTelemetry Collector's receiver of OTLP, beside the other build products.
 #[must_use]
 pub fn otlp_receiver() -> PathBuf {
-    std::env::current_exe().unwrap_or_default().with_file_name("otlp-receiver")
+    profile_folder().join("otlp-receiver")
 }
 
 /// Builds that receiver. It is not optimised, because it handles a few requests.

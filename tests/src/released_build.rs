@@ -78,9 +78,8 @@ fn shared_build_folder(released_manifest: &str) -> Option<PathBuf> {
     if released_manifest.lines().any(|line| line == version_line) {
         return None;
     }
-    let test = std::env::current_exe().ok()?;
-    let deps = test.parent().filter(|deps| deps.ends_with("debug/deps"))?;
-    Some(deps.parent()?.parent()?.to_owned())
+    let profile = crate::outside::profile_folder();
+    Some(profile.parent().filter(|_| profile.ends_with("debug"))?.to_owned())
 }
 
 fn git() -> Command {

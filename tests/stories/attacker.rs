@@ -269,7 +269,7 @@ pub(crate) fn ask_api(
     let socket = TcpStream::connect(api).unwrap();
     socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let mut stream = rustls::StreamOwned::new(connection, socket);
-    let token = token.map(|token| format!("authorization: Bearer {token}\r\n")).unwrap_or_default();
+    let token = token.map_or_default(|token| format!("authorization: Bearer {token}\r\n"));
     let length = body.len();
     write!(
         stream,

@@ -189,7 +189,7 @@ impl Testbed {
     fn check_kept(&self, before: &[Pod], after: &[Pod]) {
         let remaining: BTreeSet<&str> = after.iter().map(|pod| pod.uid.as_str()).collect();
         let gone: Vec<&Pod> = before.iter().filter(|pod| !remaining.contains(pod.uid.as_str())).collect();
-        let events = gone.first().map(|pod| self.events_of(pod)).unwrap_or_default();
+        let events = gone.first().map_or_default(|pod| self.events_of(pod));
         assert!(gone.is_empty(), "{} ready pods are gone: {:?}\n{events}", gone.len(), gone.first());
         let deleted = self.log().delete_requested_since(self.earlier_events);
         let deleted_while_ready: Vec<&Pod> =

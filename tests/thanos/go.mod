@@ -1,8 +1,6 @@
 module codeco/tests/thanos
 
-go 1.26.10
-
-toolchain go1.27.3
+go 1.27.0
 
 tool github.com/thanos-io/thanos/cmd/thanos
 

@@ -50,7 +50,7 @@ pub(super) fn endpoints(shared_state: &SharedState) -> Vec<EndpointView> {
 pub(super) fn api_address(view: &codeco_membership::View) -> Option<SocketAddr> {
     let api = view.api()?;
     let ip = if api.ip().is_unspecified() { view.member()?.address?.ip() } else { api.ip() };
-    Some(SocketAddr::new(ip, api.port())).filter(|_| !ip.is_unspecified())
+    (!ip.is_unspecified()).then(|| SocketAddr::new(ip, api.port()))
 }
 
 /// Publishes the address of this member's API.

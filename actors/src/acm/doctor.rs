@@ -125,7 +125,7 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     checks.extend(codeco_fabric::monitoring::RemoteWrite::check_of(member));
     checks.extend(member.components.get::<super::history::HistoryCheck>().latest());
     checks.extend(member.components.get::<AddonChecks>().0.get().into_iter().flat_map(|checks| checks()));
-    let channels = member.components.get::<OwnChannels>().0.get().map(|list| list()).unwrap_or_default();
+    let channels = member.components.get::<OwnChannels>().0.get().map_or_default(|list| list());
     checks.extend(check_channels(&channels));
     checks.extend(relays.check_channel_paths(&channels));
     checks.extend(super::channel_losses::checks(&channels));

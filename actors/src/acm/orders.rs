@@ -331,7 +331,7 @@ impl<I: Inspector> Inspector for OrderGate<I> {
             self.member.audit.record_refusal(&self.entry(from, person.as_ref(), order));
             return Err(why);
         }
-        let only = person.as_ref().map(|person| person.scope.namespaces.clone()).unwrap_or_default();
+        let only = person.as_ref().map_or_default(|person| person.scope.namespaces.clone());
         let object = self.object_of(&request);
         let reads_log = matches!(
             request,

@@ -205,7 +205,7 @@ fn reduce_decision(decision: &mut DecisionView) {
     }
     decision.filters.iter_mut().for_each(|filter| hide(&mut filter.reason));
     if let Some(chosen) = &decision.chosen {
-        let cause = words::cause(decision).map(|cause| format!("{cause}: ")).unwrap_or_default();
+        let cause = words::cause(decision).map_or_default(|cause| format!("{cause}: "));
         decision.reason = format!("{cause}chose {chosen}, by scores that are private");
     }
     hide(&mut decision.reason);

@@ -32,9 +32,8 @@ impl NodeNetwork {
         for (index, service) in app.spec.services.clone().into_iter().enumerate() {
             let Some(port) = machine_wide_port(&service.pod_spec) else { continue };
             let name = &service.service_name;
-            let rules_in = |app: &CodecoApp| {
-                app.spec.placement.as_ref().map(|all| all.rules_for(name)).unwrap_or_default()
-            };
+            let rules_in =
+                |app: &CodecoApp| app.spec.placement.as_ref().map_or_default(|all| all.rules_for(name));
             let rules = rules_in(app);
             let is_replicated = rules.replicas > Some(1) || rules.each.is_some() || rules.autoscale.is_some();
             if self == Self::SharedWithNamespaces {

@@ -21,7 +21,7 @@ impl ComplianceWatch {
         let (kind, reason, message) = match view {
             Some(ComplianceView { level, failed, .. }) if !failed.is_empty() => {
                 let names: Vec<&str> = failed.iter().map(|rule| rule.name.as_str()).collect();
-                let level = level.map(|level| format!(", so its level is {level}")).unwrap_or_default();
+                let level = level.map_or_default(|level| format!(", so its level is {level}"));
                 let message = format!("fails the rules of compliance {}{level}", names.join(", "));
                 (EventType::Warning, "NotCompliant", message)
             }

@@ -150,8 +150,8 @@ impl Client {
         let referrals = referral::Referrals { context: context.clone(), call_max, agents: agents.to_vec() };
         let agents = agents.iter().filter(|agent| chosen.is_none_or(|chosen| chosen.includes(agent)));
         let agents: Vec<_> = agents.filter(|agent| agent.server.starts_with("https://")).collect();
-        if let Some(key) =
-            Some(&context.token).filter(|_| !agents.is_empty()).and_then(|token| TokenKey::of(token))
+        if !agents.is_empty()
+            && let Some(key) = TokenKey::of(&context.token)
         {
             servers.extend(agents.into_iter().map(|agent| {
                 let identity = Identity { role: Role::Node(agent.cluster.clone()), id: agent.id };

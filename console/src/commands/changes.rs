@@ -137,7 +137,7 @@ impl ChangeList {
         client: &Client,
         followed: &mut Followed,
     ) -> Result<(), Failure> {
-        let after = followed.cursor.as_ref().map(|cursor| format!("?after={cursor}")).unwrap_or_default();
+        let after = followed.cursor.as_ref().map_or_default(|cursor| format!("?after={cursor}"));
         let stream = client.open_stream(&(routes::WATCH.path(&[]) + &after), SILENCE_MAX)?;
         let mut lines = BufReader::new(stream.body);
         while let Some(mut update) = next_update(&mut lines)? {

@@ -166,10 +166,10 @@ impl Describer {
         for service in &app.services {
             let (ready, wanted) = (service.replicas_ready, service.replicas_wanted);
             let used = app.energy.services.get(service.name.as_str());
-            let used = used.map(|used| format!("; {}", consumption(used))).unwrap_or_default();
+            let used = used.map_or_default(|used| format!("; {}", consumption(used)));
             let times =
                 replicas.iter().filter(|it| it.service == service.name).filter_map(|it| it.next_run_at);
-            let next = times.min().map(|time| format!("; next run at {}", rfc3339(time))).unwrap_or_default();
+            let next = times.min().map_or_default(|time| format!("; next run at {}", rfc3339(time)));
             let _ = writeln!(
                 text,
                 "  {}: {ready}/{wanted} ready, each {}, when cut off {}{used}{next}",
@@ -181,10 +181,10 @@ impl Describer {
             text.push_str("\nChannels:\n");
         }
         for channel in &app.channels {
-            let to_app = channel.to_app.as_ref().map(|app| format!("{app}/")).unwrap_or_default();
+            let to_app = channel.to_app.as_ref().map_or_default(|app| format!("{app}/"));
             let kind = if channel.assured { "assured" } else { "best effort" };
-            let bandwidth = channel.bandwidth.map(|b| format!(", at least {b}")).unwrap_or_default();
-            let delay = channel.delay_max.map(|d| format!(", at most {d}")).unwrap_or_default();
+            let bandwidth = channel.bandwidth.map_or_default(|b| format!(", at least {b}"));
+            let delay = channel.delay_max.map_or_default(|d| format!(", at most {d}"));
             let _ = writeln!(
                 text,
                 "  {}: {} to {to_app}{}, {kind}{bandwidth}{delay}",
@@ -233,8 +233,7 @@ impl Describer {
         text.push_str(&awaited_weeks(&self.client, &filter, std::slice::from_ref(&replica)));
         text.push_str(&self.section("Decisions", &decisions));
         // The rest is worth showing also if the runs cannot be listed.
-        let mut runs =
-            self.client.list::<RunView>(RunView::PATH, &filter).map(|it| it.items).unwrap_or_default();
+        let mut runs = self.client.list::<RunView>(RunView::PATH, &filter).map_or_default(|it| it.items);
         runs.retain(|run| run.service == replica.service && run.index == replica.index);
         if !runs.is_empty() {
             text.push_str(&self.section("Runs", &runs));

@@ -101,7 +101,7 @@ impl ExplainArgs {
         }
         let replicas = replicas.unwrap_or_default();
         if list.items.is_empty() && replicas.is_empty() {
-            let apps = client.list::<AppView>("apps", &filter).map(|it| it.items).unwrap_or_default();
+            let apps = client.list::<AppView>("apps", &filter).map_or_default(|it| it.items);
             let only = self.service.as_deref();
             let mut text: String = apps.iter().map(|app| without_replicas(app, only)).collect();
             text += &scaling(&client, &filter, &apps, only);
@@ -145,7 +145,7 @@ impl ExplainArgs {
         }
         let render_with_note = |d: &DecisionView| {
             let later = later_decisions.iter().find(|later| is_same_replica_and_level(later, d));
-            let later = later.map(|later| later_decision_note(later, now())).unwrap_or_default();
+            let later = later.map_or_default(|later| later_decision_note(later, now()));
             render(d, now(), session.paint) + &later
         };
         let texts: Vec<String> = list.items.iter().map(render_with_note).collect();
@@ -177,7 +177,7 @@ fn write_state(
     session: &mut Session<'_>,
 ) -> Result<(), Failure> {
     // The decisions are worth showing also if the application cannot be listed.
-    let apps = client.list::<AppView>("apps", of_app).map(|list| list.items).unwrap_or_default();
+    let apps = client.list::<AppView>("apps", of_app).map_or_default(|list| list.items);
     let mut text: String = apps.iter().map(rollback_line).collect();
     let name = of_app.app.as_ref().map_or("", |app| app.as_str());
     text += &present::render(name, replicas, decisions, session.paint);
@@ -189,7 +189,7 @@ fn write_state(
     text += &awaited_weeks(client, of_app, replicas);
     text += &questions::present_refusals(client, replicas, session)?;
     text += &rejections::recent_rejections(client, of_app, replicas);
-    let runs = client.list::<RunView>(RunView::PATH, of_app).map(|it| it.items).unwrap_or_default();
+    let runs = client.list::<RunView>(RunView::PATH, of_app).map_or_default(|it| it.items);
     text += &render_last_runs(runs, replicas, session);
     Ok(session.stdout.write_all(text.as_bytes())?)
 }
@@ -254,7 +254,7 @@ fn present_weeks(client: &Client, of_app: &Filter, decisions: &[DecisionView]) -
         return String::new();
     }
     let learned = client.list::<RecommendationView>(RecommendationView::PATH, of_app);
-    let learned = learned.map(|list| list.items).unwrap_or_default();
+    let learned = learned.map_or_default(|list| list.items);
     let line = |view: &RecommendationView| {
         Some(format!("  {}: {}\n", view.service, weeks::summary(view.week.as_ref()?)))
     };
@@ -271,7 +271,7 @@ pub(super) fn awaited_weeks(client: &Client, of_app: &Filter, replicas: &[Replic
     if waiting.is_empty() {
         return String::new();
     }
-    let apps = client.list::<AppView>(AppView::PATH, of_app).map(|list| list.items).unwrap_or_default();
+    let apps = client.list::<AppView>(AppView::PATH, of_app).map_or_default(|list| list.items);
     waiting.retain(|service| {
         let field = format!("placement.services.{service}.admitBy.");
         apps.iter().flat_map(|app| &app.intents).any(|intent| intent.field.starts_with(&field))
@@ -280,7 +280,7 @@ pub(super) fn awaited_weeks(client: &Client, of_app: &Filter, replicas: &[Replic
         return String::new();
     }
     let learned = client.list::<RecommendationView>(RecommendationView::PATH, of_app);
-    let learned = learned.map(|list| list.items).unwrap_or_default();
+    let learned = learned.map_or_default(|list| list.items);
     learned.iter().filter(|view| waiting.contains(&view.service)).filter_map(weeks::awaited).collect()
 }
 

@@ -426,7 +426,7 @@ impl GetArgs {
             return print_result(session, &list, query);
         }
         if list.items.is_empty() {
-            let place = filter.namespace.as_ref().map(|n| format!(" in namespace {n}")).unwrap_or_default();
+            let place = filter.namespace.as_ref().map_or_default(|n| format!(" in namespace {n}"));
             writeln!(session.stderr, "No {} found{place}.", kind.plural())?;
             // A warning gives another reason why the list is empty.
             if kind == Kind::Source && list.warnings.is_empty() {

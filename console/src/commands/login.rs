@@ -74,7 +74,7 @@ impl LoginArgs {
         session.warn(&issued.warnings)?;
         let name = context.name.clone();
         save_and_use(&session.contexts, Context { token: issued.token, members, ..context })?;
-        let until = issued.scope.expires_at.map(rfc3339).unwrap_or_default();
+        let until = issued.scope.expires_at.map_or_default(rfc3339);
         Ok(writeln!(
             session.stdout,
             "{} is {} until {until}; context {name} is in use",

@@ -160,7 +160,7 @@ fn check_together(session: &mut Session<'_>, client: &Client, apps: &[&CodecoApp
     if apps.len() < 2 || channels.all(|channel| channel.other_service.app_name.is_none()) {
         return Ok(());
     }
-    let classes = client.source_classes().map(|list| list.items).unwrap_or_default();
+    let classes = client.source_classes().map_or_default(|list| list.items);
     if classes.iter().all(|class| class["spec"]["residency"].is_null()) {
         return Ok(());
     }

@@ -100,5 +100,5 @@ fn lack_in(receiver: &ResolvedApp, channel: &ChannelSpec) -> Option<String> {
 }
 
 fn suggestion(word: &str, known: &[&str]) -> String {
-    nearest(word, known).map(|meant| format!("; did you mean {meant:?}?")).unwrap_or_default()
+    nearest(word, known).map_or_default(|meant| format!("; did you mean {meant:?}?"))
 }

@@ -101,8 +101,7 @@ impl RecommendArgs {
         filter: &Filter,
     ) -> Result<(), Failure> {
         if views.is_empty() {
-            let place =
-                filter.namespace.as_ref().map(|name| format!(" in namespace {name}")).unwrap_or_default();
+            let place = filter.namespace.as_ref().map_or_default(|name| format!(" in namespace {name}"));
             return Ok(writeln!(session.stderr, "No apps found{place}.")?);
         }
         let options = TableOptions {
@@ -118,7 +117,7 @@ impl RecommendArgs {
             return Ok(writeln!(session.stdout, "No request is to be changed now.")?);
         }
         session.stdout.write_all(totals(views).as_bytes())?;
-        let app = filter.app.as_ref().map(|app| format!(" app/{app}")).unwrap_or_default();
+        let app = filter.app.as_ref().map_or_default(|app| format!(" app/{app}"));
         let scope = filter.namespace.as_ref().map_or("-A".to_owned(), |name| format!("-n {name}"));
         Ok(writeln!(
             session.stdout,

@@ -78,7 +78,7 @@ fn progress(app: &AppView, runs: &List<RunView>, service: Option<&ServiceName>, 
                 .get_or_insert(format!("waits for the {state} of {name}: {done} of {wanted} have succeeded"));
         }
     }
-    let gap = runs.warnings.first().map(|warning| format!("; {warning}")).unwrap_or_default();
+    let gap = runs.warnings.first().map_or_default(|warning| format!("; {warning}"));
     pending.map_or(State::Done, |why| State::Pending(why + &gap))
 }
 

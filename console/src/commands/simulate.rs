@@ -149,7 +149,7 @@ struct Simulation<'a> {
 impl Simulation<'_> {
     /// Returns the command that runs this scenario with further `options`.
     fn command(&self, options: &str) -> String {
-        let nodes = self.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
+        let nodes = self.nodes.map_or_default(|nodes| format!(" --nodes {nodes}"));
         format!("codeco simulate {}{nodes} {options}", quoted(self.name))
     }
 
@@ -430,8 +430,7 @@ looking for a smaller scenario; press Ctrl-C to skip"
     // `shrink` searches for a smaller scenario that still fails. It is saved to a file, and `smaller` is the
     // command that replays it.
     let smaller = shrink(scenario, failure, SimulationOptions::default()).and_then(|shrunk| {
-        let base =
-            Path::new(name).file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
+        let base = Path::new(name).file_stem().map_or_default(|stem| stem.to_string_lossy().into_owned());
         let path = PathBuf::from(format!("shrunk-{base}-{seed}.toml"));
         let text = shrunk.scenario.to_toml().ok()?;
         std::fs::write(&path, text).ok()?;

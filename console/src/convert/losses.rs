@@ -56,7 +56,7 @@ impl Loss {
 
     /// Returns its value for `--accept-loss`.
     pub(crate) fn name(self) -> String {
-        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+        self.to_possible_value().map_or_default(|value| value.get_name().to_owned())
     }
 }
 

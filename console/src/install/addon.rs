@@ -184,7 +184,7 @@ fn label_agents(spec: &mut Value, template: &str) {
         };
         let is_labels = |variable: &Value| variable["name"] == "CODECO_LABELS";
         let given = variables.iter().find(|it| is_labels(it)).and_then(|it| it["value"].as_str());
-        let given = given.filter(|text| !text.is_empty()).map(|text| format!("{text},")).unwrap_or_default();
+        let given = given.filter(|text| !text.is_empty()).map_or_default(|text| format!("{text},"));
         variables.retain(|variable| !is_labels(variable));
         variables
             .push(json!({ "name": "CODECO_LABELS", "value": format!("{given}{TEMPLATE_LABEL}={template}") }));

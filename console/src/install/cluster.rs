@@ -182,8 +182,7 @@ impl Cluster {
         let slices = resource("discovery.k8s.io/v1", "EndpointSlice");
         let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), "default", &slices);
         // Without an answer, the usual ports must do.
-        let slice =
-            self.request("endpointslice", api.get("kubernetes")).map(|slice| slice.data).unwrap_or_default();
+        let slice = self.request("endpointslice", api.get("kubernetes")).map_or_default(|slice| slice.data);
         slice["ports"].as_array().into_iter().flatten().filter_map(|port| port["port"].as_u64()).collect()
     }
 
@@ -195,8 +194,7 @@ impl Cluster {
         while began.elapsed() < limit {
             // Some presets give UDP a Service of its own.
             for name in ["codeco-hub-quic", "codeco-hub"] {
-                let service =
-                    self.request(name, api.get_opt(name))?.map(|service| service.data).unwrap_or_default();
+                let service = self.request(name, api.get_opt(name))?.map_or_default(|service| service.data);
                 let ingress = &service["status"]["loadBalancer"]["ingress"][0];
                 let host = ingress["ip"].as_str().or(ingress["hostname"].as_str());
                 let address = host.map(|host| {

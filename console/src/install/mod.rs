@@ -249,13 +249,13 @@ impl TargetArgs {
         });
         let settings: Vec<(String, String)> = settings.collect::<Result<_, _>>()?;
         let ports = settings.iter().filter_map(|(name, value)| port_of(name, value)).collect();
-        let values = format!("preset={},{values}", self.preset.map(Preset::name).unwrap_or_default());
+        let values = format!("preset={},{values}", self.preset.map_or_default(Preset::name));
         let (namespace, image) = (self.namespace.to_string(), self.image.clone());
         Ok(InstallSettings { namespace, image, settings, values, ports, ..InstallSettings::default() })
     }
 
     fn kubectl_context(&self) -> String {
-        self.kube_context.as_ref().map(|name| format!(" --context {name}")).unwrap_or_default()
+        self.kube_context.as_ref().map_or_default(|name| format!(" --context {name}"))
     }
 
     /// Prints the commands that give access to the installed hub.

@@ -73,7 +73,7 @@ fn served_version(cluster: &Cluster) -> Result<&'static str, Failure> {
 
 impl OcmArgs {
     fn addon_objects(&self, hubs: &[HubAddress], version: &'static str) -> Result<Vec<Value>, Failure> {
-        let preset = self.agent_preset.map(Preset::name).unwrap_or_default();
+        let preset = self.agent_preset.map_or_default(Preset::name);
         let mut agent = InstallSettings {
             image: self.agent_image.clone(),
             values: format!("preset={preset},{}", self.features.chart_values()),

@@ -27,7 +27,7 @@ pub(super) enum Preset {
 
 impl Preset {
     pub(super) fn name(self) -> String {
-        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+        self.to_possible_value().map_or_default(|value| value.get_name().to_owned())
     }
 
     /// Recognises a cluster by the version of its API server and the labels of one node.

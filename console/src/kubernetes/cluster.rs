@@ -645,7 +645,7 @@ pub fn merged_kubeconfig(clusters: &[Cluster], path: &Path) -> Result<(), Kubern
             }
         }
     }
-    let text = merged.map(|merged| format!("{merged:#}")).unwrap_or_default();
+    let text = merged.map_or_default(|merged| format!("{merged:#}"));
     write_secret(path, &text)
 }
 

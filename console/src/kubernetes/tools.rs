@@ -81,7 +81,7 @@ fn on_path(program: &str) -> Option<PathBuf> {
 /// Describes how to install etcd and Go, whichever is missing. Returns `None` if both are present.
 fn missing_prerequisites(has_etcd: bool, has_go: bool) -> Option<String> {
     let etcd = (!has_etcd).then_some("etcd: apt-get install etcd-server");
-    let go = (!has_go).then_some("Go 1.26 or newer, which builds Kubernetes' programs");
+    let go = (!has_go).then_some("Go 1.27 or newer, which builds Kubernetes' programs");
     let all: Vec<&str> = etcd.into_iter().chain(go).collect();
     (!all.is_empty()).then(|| all.join("; "))
 }
@@ -193,7 +193,7 @@ impl Tools {
         if on_path("go").is_none() {
             return Err(KubernetesError::Missing {
                 program: "go",
-                remedy: "install Go 1.26 or newer, which builds Kubernetes' programs from their source",
+                remedy: "install Go 1.27 or newer, which builds Kubernetes' programs from their source",
             });
         }
         self.remove_outdated()?;

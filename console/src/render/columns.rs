@@ -14,7 +14,7 @@ pub(crate) fn fitted(text: &str, columns: usize) -> String {
         // Prefixes are measured whole, because joined characters are narrower than their sum.
         let prefixes = text.char_indices().map(|(end, _)| &text[..end]);
         let kept = prefixes.take_while(|prefix| width(prefix) < columns).last();
-        fitted = kept.map(|kept| format!("{kept}…")).unwrap_or_default();
+        fitted = kept.map_or_default(|kept| format!("{kept}…"));
     }
     let padding = columns.saturating_sub(width(&fitted));
     fitted + &" ".repeat(padding)

@@ -30,7 +30,7 @@ pub(crate) fn render(decision: &DecisionView, now: WallTime, painted: bool) -> S
         Ok(()) => "yes".to_owned(),
         Err(error) => format!("no: {error}"),
     };
-    let model = decision.model.as_ref().map(|model| format!("; {}", clean(model))).unwrap_or_default();
+    let model = decision.model.as_ref().map_or_default(|model| format!("; {}", clean(model)));
     let fields = Fields::default()
         .with("action", &decision.action)
         .maybe("chosen", name_with_score(&decision.chosen).as_ref())

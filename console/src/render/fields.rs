@@ -17,7 +17,7 @@ impl Fields {
 
     /// Adds a field with an optional value.
     pub(crate) fn maybe<T: ToString>(self, name: &'static str, value: Option<&T>) -> Self {
-        self.with(name, value.map(ToString::to_string).unwrap_or_default())
+        self.with(name, value.map_or_default(ToString::to_string))
     }
 
     /// Adds a field only if it has a value.

@@ -8,8 +8,7 @@ use super::numbers::measure;
 
 /// Formats an expected power and carbon: `40 W, 12.8 g/h`.
 pub(super) fn footprint(footprint: &Footprint) -> String {
-    let carbon =
-        footprint.grams_per_hour.map(|grams| format!(", {}", measure(grams, "g/h"))).unwrap_or_default();
+    let carbon = footprint.grams_per_hour.map_or_default(|grams| format!(", {}", measure(grams, "g/h")));
     format!("{}{carbon}", measure(footprint.watts, "W"))
 }
 

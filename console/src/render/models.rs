@@ -42,8 +42,7 @@ impl Row for ModelView {
         let best = self.best_baseline().map(|best| format!("{} {}", best.name, score(best.loss)));
         // A window is a stretch of one node's load history, and `step_ms` is the time between its values.
         let training_data = self.windows.zip(self.nodes).map(|(windows, nodes)| {
-            let step =
-                self.step_ms.map(|ms| format!(", {}", Micros::from_millis(ms.into()))).unwrap_or_default();
+            let step = self.step_ms.map_or_default(|ms| format!(", {}", Micros::from_millis(ms.into())));
             format!("{windows} windows of {nodes} nodes{step}")
         });
         vec![

@@ -98,8 +98,7 @@ pub(crate) fn sources(replicas: &[ReplicaView], decisions: &[DecisionView]) -> S
         let own = decisions.iter().filter(|it| it.service == replica.service && it.index == replica.index);
         let mut sentences = own.flat_map(|decision| &decision.intents);
         let moved = sentences.find(|sentence| sentence.starts_with(cause_words::LEFT_SOURCE));
-        let note =
-            replica.without_source.as_ref().or(moved).map(|note| format!("; {note}")).unwrap_or_default();
+        let note = replica.without_source.as_ref().or(moved).map_or_default(|note| format!("; {note}"));
         let line = format!("{}-{}: {}{note}", replica.service, replica.index, replica.sources.join(", "));
         let _ = writeln!(text, "  {}", clean(&line));
     }

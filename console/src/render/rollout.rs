@@ -27,7 +27,7 @@ pub(crate) fn sites(sites: &[SiteView], wide: bool) -> String {
 /// Renders the automatic rollback that has made the present version; empty if none has.
 pub(crate) fn rollback_line(app: &AppView) -> String {
     let line = |rollback: &RolledBack| format!("app/{}: {}\n", app.name, clean(&rollback.to_string()));
-    app.rolled_back.as_ref().map(line).unwrap_or_default()
+    app.rolled_back.as_ref().map_or_default(line)
 }
 
 /// Renders the rollouts of an application.

@@ -25,7 +25,7 @@ pub(crate) fn result_of(run: &RunView) -> String {
         RunResult::Running => run.exit_code.map(|code| format!("last exit {code}")),
         RunResult::Succeeded | RunResult::DeadlineExceeded => None,
     };
-    format!("{:?}{}", run.result, detail.map(|detail| format!(" ({detail})")).unwrap_or_default())
+    format!("{:?}{}", run.result, detail.map_or_default(|detail| format!(" ({detail})")))
 }
 
 /// Returns the last run of each replica, from a list with the oldest first.
@@ -58,7 +58,7 @@ impl Row for RunView {
             RunResult::Running | RunResult::Stopped => Tone::Busy,
             RunResult::Failed | RunResult::DeadlineExceeded | RunResult::BackoffLimitExceeded => Tone::Bad,
         };
-        let of_limit = self.tries_max.map(|max| format!("/{max}")).unwrap_or_default();
+        let of_limit = self.tries_max.map_or_default(|max| format!("/{max}"));
         let end = self.ended_at.or((self.result == RunResult::Running).then_some(now));
         vec![
             Cell::new(&self.namespace),

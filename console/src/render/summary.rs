@@ -12,7 +12,7 @@ const CHANGES_SHOWN: usize = 10;
 
 /// Returns a change's message with its author.
 fn sentence(change: &ChangeView) -> String {
-    let by = change.by.as_ref().map(|by| format!(", by {by}")).unwrap_or_default();
+    let by = change.by.as_ref().map_or_default(|by| format!(", by {by}"));
     format!("{}{by}", change.message)
 }
 
@@ -54,7 +54,7 @@ fn count_line(title: &str, good: u32, all: u32, state: &str, others: &[(u32, &st
 }
 
 fn attention_lines(entry: &Attention, at: WallTime) -> Vec<String> {
-    let age = entry.since.map(|began| format!(" (for {})", since(began, at))).unwrap_or_default();
+    let age = entry.since.map_or_default(|began| format!(" (for {})", since(began, at)));
     let mut lines = vec![format!("  {}{age}", entry.message)];
     if entry.count > 1 {
         let names = entry.subjects.iter().map(|subject| {

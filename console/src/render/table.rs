@@ -75,7 +75,7 @@ impl Cell {
 
     /// Creates a cell from an optional value.
     pub(crate) fn maybe<T: ToString>(value: Option<&T>) -> Self {
-        Self::new(value.map(ToString::to_string).unwrap_or_default())
+        Self::new(value.map_or_default(ToString::to_string))
     }
 }
 

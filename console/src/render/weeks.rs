@@ -23,7 +23,7 @@ pub(super) fn short_peak_hour(week: &WeekView) -> Option<String> {
 
 /// Says how much is learned, and what one copy uses at most.
 pub(crate) fn summary(week: &WeekView) -> String {
-    let time = peak_hour(week).map(|hour| format!(" on {hour}")).unwrap_or_default();
+    let time = peak_hour(week).map_or_default(|hour| format!(" on {hour}"));
     let missing = match week.hours_missing {
         0 => String::new(),
         hours => format!(", {hours} more for a whole week"),

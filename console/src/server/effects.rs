@@ -83,7 +83,7 @@ pub(super) fn preview(action: &Action, gateway: &Arc<Gateway>) -> Result<Preview
 fn sentence(names: &[String], words: &str) -> Option<String> {
     let named = names[..names.len().min(NAMED_MAX)].join(", ");
     let rest = names.len().checked_sub(NAMED_MAX).filter(|rest| *rest > 0);
-    let rest = rest.map(|rest| format!(" and {rest} more")).unwrap_or_default();
+    let rest = rest.map_or_default(|rest| format!(" and {rest} more"));
     (!names.is_empty()).then(|| format!("{} {words}: {named}{rest}.", counted(names.len(), "replica")))
 }
 

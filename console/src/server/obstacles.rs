@@ -31,7 +31,7 @@ impl From<Failure> for Obstacle {
         if !matches!(failure.status, Some(400 | 403 | 409 | 422)) {
             return Self::Failure(Box::new(failure));
         }
-        let next = failure.body.next.as_ref().map(|next| format!(" Next step: {next}.")).unwrap_or_default();
+        let next = failure.body.next.as_ref().map_or_default(|next| format!(" Next step: {next}."));
         Self::Refusal(format!("The fleet refuses this: {message}.{next}"))
     }
 }

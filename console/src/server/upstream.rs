@@ -119,7 +119,7 @@ impl Upstream {
         let context = source.read()?;
         // The client is built only to check the context.
         Client::new(&context)?;
-        let agents = source.learned(&context).map(|learned| learned.endpoints().to_vec()).unwrap_or_default();
+        let agents = source.learned(&context).map_or_default(|learned| learned.endpoints().to_vec());
         let members = Arc::new(Members { context, agents });
         Ok(Arc::new(Self {
             source,

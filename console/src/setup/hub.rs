@@ -82,7 +82,7 @@ impl HubArgs {
 
     fn plan(&self, session: &mut Session<'_>) -> Result<(ConfigFile, HubConfig), Failure> {
         let machine = &self.machine;
-        let mut given = machine.address.map(keys_of).unwrap_or_default();
+        let mut given = machine.address.map_or_default(keys_of);
         given.extend(machine.name.clone().map(|name| ("name".to_owned(), toml::Value::from(name))));
         given.extend(settings::<HubOptions>(&machine.registries.hub_settings())?);
         given.extend(settings::<HubOptions>(&machine.set)?);

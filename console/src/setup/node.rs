@@ -100,7 +100,7 @@ impl NodeWishes<'_> {
             ("runtime", self.runtime.map(Runtime::value)),
             ("dial-out-only", self.is_behind_nat.then_some(Value::from(true))),
         ];
-        let mut keys = machine.address.map(keys_of).unwrap_or_default();
+        let mut keys = machine.address.map_or_default(keys_of);
         keys.extend(named.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
         keys.extend(settings::<AgentOptions>(self.settings)?);
         Ok(keys)

@@ -113,7 +113,7 @@ impl Unit {
     fn failure(self, class: ExitClass, event: &str) -> Failure {
         let name = self.name();
         let log = output_of("journalctl", &["-u", name, "-n", LOG_LINES, "-o", "cat", "-q", "--no-pager"]);
-        let log = log.map(|log| format!("; its log ends with:\n{log}")).unwrap_or_default();
+        let log = log.map_or_default(|log| format!("; its log ends with:\n{log}"));
         let next =
             format!("correct the cause and repeat the command; `journalctl -u {name}` shows the whole log");
         Failure { class, ..failed(format!("{name} {event}{log}")).next(next) }

@@ -39,7 +39,7 @@ fn number_of(argument: &Arg, text: &str) -> Option<u64> {
 
 fn takes_a_time(argument: &Arg) -> bool {
     let Some(name) = argument.get_long().filter(|name| *name != NO_SPAN) else { return false };
-    let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
+    let help = argument.get_help().map_or_default(ToString::to_string);
     let text = format!("{name} {help}").to_lowercase();
     let mentions_time = text.split(|c: char| !c.is_alphabetic()).any(|word| TIME_WORDS.contains(&word));
     let is_number = ["7", "7s"].iter().any(|text| number_of(argument, text).is_some());

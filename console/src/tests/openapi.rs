@@ -91,7 +91,7 @@ fn answers_have_the_shape_that_the_document_gives_them() {
                 assert_eq!(check(&document, schema, body), Ok(()), "request of {method} {template}");
             }
             // A route that needs a body and gets none shows the shape of a failure.
-            let answer = send(&method.to_uppercase(), &path, &body.map(Value::to_string).unwrap_or_default());
+            let answer = send(&method.to_uppercase(), &path, &body.map_or_default(Value::to_string));
             let status = status(&answer);
             let failure = &document["components"]["responses"]["Failure"];
             let response = operation["responses"].get(status.to_string()).unwrap_or(failure);

@@ -35,7 +35,7 @@ const ROUTES: &[(&str, &str, &str, ApiRole)] = &[
 
 /// Builds a raw HTTP request.
 pub(super) fn request(method: &str, path: &str, body: &str, token: Option<&str>) -> String {
-    let auth_header = token.map(|token| format!("authorization: Bearer {token}\r\n")).unwrap_or_default();
+    let auth_header = token.map_or_default(|token| format!("authorization: Bearer {token}\r\n"));
     let length = body.len();
     format!(
         "{method} /api/v1/{path} HTTP/1.1\r\nhost: hub\r\n{auth_header}content-length: {length}\r\nconnection: close\r\n\r\n{body}"

@@ -106,7 +106,7 @@ fn log(frame: &mut Frame<'_>, page: &LogPage, filter: &str, area: Rect) {
     let position = if page.last_shown.is_some() { "scrolled back" } else { "following" };
     let title = format!("log of {namespace}/{app}/{service}-{index}, {position}");
     let mut text = vec![Text::styled(title, Style::new().add_modifier(Modifier::DIM))];
-    let lines = page.log.as_ref().map(|log| log.lines(filter)).unwrap_or_default();
+    let lines = page.log.as_ref().map_or_default(|log| log.lines(filter));
     let height = usize::from(area.height.saturating_sub(1));
     // The first page is filled, also when the last line to show is among its first.
     let end =

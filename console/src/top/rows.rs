@@ -170,7 +170,7 @@ fn links_cell(links: &[&LinkView]) -> Cell {
     let up = links.iter().filter(|link| link.status == LinkStatus::Up).count();
     let has_bad_link = links.iter().any(|link| matches!(link.status, LinkStatus::Down | LinkStatus::Silent));
     let slowest = links.iter().filter_map(|link| link.rtt_us).max();
-    let slowest = slowest.map(|time| format!(", within {}", millis(time))).unwrap_or_default();
+    let slowest = slowest.map_or_default(|time| format!(", within {}", millis(time)));
     Cell::toned(
         format!("{up} of {} up{slowest}", links.len()),
         if has_bad_link { Tone::Bad } else { Tone::Plain },
@@ -312,8 +312,7 @@ fn event(event: &EventView, now: WallTime) -> Line {
     let times = if event.count > 1 { format!("{} times: ", event.count) } else { String::new() };
     let name = words::of_name(&event.reason);
     let kind = event.object.kind.to_lowercase();
-    let namespace =
-        event.object.namespace.as_ref().map(|namespace| format!("{namespace}/")).unwrap_or_default();
+    let namespace = event.object.namespace.as_ref().map_or_default(|namespace| format!("{namespace}/"));
     let cells = vec![
         Cell::new(since(event.at, now)),
         Cell::new(&event.member),

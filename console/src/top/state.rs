@@ -230,9 +230,7 @@ impl State {
     /// Returns the lines of the open detail page.
     pub(super) fn detail_lines(&self, now: WallTime) -> Vec<String> {
         let shown = self.detail.as_ref().zip(self.data());
-        shown
-            .map(|(detail, data)| rows::detail(data, self.tree.as_ref(), &detail.key, now))
-            .unwrap_or_default()
+        shown.map_or_default(|(detail, data)| rows::detail(data, self.tree.as_ref(), &detail.key, now))
     }
 
     /// Returns the rows that match the filter.
@@ -392,7 +390,7 @@ impl State {
             _ => None,
         };
         if let Some(page) = &mut self.log_page {
-            let lines = page.log.as_ref().map(|log| log.lines(&self.filter)).unwrap_or_default();
+            let lines = page.log.as_ref().map_or_default(|log| log.lines(&self.filter));
             let last = lines.len().saturating_sub(1);
             let shown = page.last_shown.map(|shown| lines.partition_point(|(number, _)| *number < shown));
             let Some(index) = target(shown.unwrap_or(last), last) else { return KeyOutcome::Nothing };

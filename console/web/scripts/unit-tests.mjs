@@ -1,4 +1,4 @@
-// Runs test/unit. Node.js 20 cannot import TypeScript, so each test is bundled first.
+// Runs test/unit. Node.js cannot resolve imports without an extension, so each test is bundled first.
 import { spawnSync } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

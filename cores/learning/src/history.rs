@@ -93,7 +93,8 @@ impl History {
     #[must_use]
     pub fn restore(step_ms: u32, rings: &[u8]) -> Self {
         let mut history = Self::new(step_ms);
-        for (index, bytes) in rings.chunks_exact(SLOT_LEN).take(FINE_SLOTS + STEP_SLOTS).enumerate() {
+        for (index, bytes) in rings.as_chunks::<SLOT_LEN>().0.iter().take(FINE_SLOTS + STEP_SLOTS).enumerate()
+        {
             // On disk, the fine ring comes first, then the ring of steps.
             let (ring, index) = match index.checked_sub(FINE_SLOTS) {
                 None => (&mut history.fine, index),
@@ -235,7 +236,7 @@ fn offset(first: usize, number: u64, slots: usize) -> u64 {
 fn encode_slot(number: u64, measured: LoadSample) -> [u8; SLOT_LEN] {
     let mut bytes = [0; SLOT_LEN];
     bytes[..8].copy_from_slice(&number.to_le_bytes());
-    for (place, share) in bytes[8..16].chunks_exact_mut(2).zip(measured.shares()) {
+    for (place, share) in bytes[8..16].as_chunks_mut::<2>().0.iter_mut().zip(measured.shares()) {
         place.copy_from_slice(&share.to_le_bytes());
     }
     let checksum = crc32fast::hash(&bytes[..16]);

@@ -192,7 +192,7 @@ impl PublishedCopies {
                 let RunDetails { message: problem, restarts, .. } =
                     run_of(&replica, next).unwrap_or_default();
                 next_copy = Some(NextCopy { restarts });
-                let problem = problem.map(|text| format!(": {text}")).unwrap_or_default();
+                let problem = problem.map_or_default(|text| format!(": {text}"));
                 details.message = Some(format!(
                     "serves until generation {} is ready on this node{problem}",
                     spec.generation

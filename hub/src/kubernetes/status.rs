@@ -205,7 +205,7 @@ impl AppStatus {
             Health::Changing | Health::Short | Health::Failed => ConditionStatus::False,
             Health::Unknown => ConditionStatus::Unknown,
         };
-        let message = app.problems.first().map(ToString::to_string).unwrap_or_default();
+        let message = app.problems.first().map_or_default(ToString::to_string);
         if self.status == AppHealth::OK && health != Health::Well && !message.is_empty() {
             self.status = AppHealth::Warning;
             self.error_msg.clone_from(&message);

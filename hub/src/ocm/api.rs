@@ -55,7 +55,7 @@ const SITE_CONFIGS: [Kind; 2] = [
 
 /// Returns the kind `ManagedClusterAddOn` in the version of a watched object of its group.
 pub(super) fn addon_kind(watched: &DynamicObject) -> Kind {
-    let version = watched.types.as_ref().map(|types| types.api_version.as_str()).unwrap_or_default();
+    let version = watched.types.as_ref().map_or_default(|types| types.api_version.as_str());
     ADDONS.into_iter().find(|kind| version.ends_with(kind.1)).unwrap_or(ADDONS[0])
 }
 
@@ -169,8 +169,7 @@ pub(super) async fn write_some<T>(mut writes: Vec<impl Future<Output = T>>) -> V
 
 /// Returns the reference that makes Kubernetes delete an object together with `owner`.
 pub(super) fn owned_by(owner: &DynamicObject) -> Value {
-    let (version, kind) =
-        owner.types.clone().map(|types| (types.api_version, types.kind)).unwrap_or_default();
+    let (version, kind) = owner.types.clone().map_or_default(|types| (types.api_version, types.kind));
     serde_json::json!([{ "apiVersion": version, "kind": kind, "name": owner.name_any(), "uid": owner.uid() }])
 }
 

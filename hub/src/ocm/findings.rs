@@ -64,7 +64,7 @@ pub(super) struct Finding {
 impl Finding {
     /// Returns a finding whose event has the check's own words.
     pub(super) fn announced(reason: &'static str, check: CheckView) -> Self {
-        let next = check.next.as_ref().map(|next| format!("; {next}")).unwrap_or_default();
+        let next = check.next.as_ref().map_or_default(|next| format!("; {next}"));
         Self { event: Some((reason, format!("{}{next}", check.found))), check }
     }
 

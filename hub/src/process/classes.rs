@@ -49,8 +49,8 @@ fn read(file: &Path) -> Result<Vec<ClassDocument>, String> {
     let name = file.display().to_string();
     let text = text::read_file(file, FILE_BYTES_MAX).map_err(|error| format!("{name}: {error}"))?;
     let submission = Documents::load(&name, &text).and_then(Documents::into_submission);
-    let submission = submission
-        .map_err(|errors| errors.first().map(|error| with_class(error, &text)).unwrap_or_default())?;
+    let submission =
+        submission.map_err(|errors| errors.first().map_or_default(|error| with_class(error, &text)))?;
     match submission.apps.first() {
         Some(app) => Err(format!("{name}: found app/{}, expected only classes", app.metadata.name)),
         None => Ok(submission.classes),

@@ -38,7 +38,7 @@ async fn keep_reading(
     member: Arc<Member>,
     mut learner: Option<ChildRef<LearnerMessage>>,
 ) {
-    let selector = config.fleet.map(|fleet| format!("{{fleet=\"{fleet}\"}}")).unwrap_or_default();
+    let selector = config.fleet.map_or_default(|fleet| format!("{{fleet=\"{fleet}\"}}"));
     let record = |kind, reason, message| {
         member.events.record(NewEvent {
             kind,

@@ -294,7 +294,7 @@ impl AgentInspector {
             return Ok(name);
         }
         let containers = self.running(replica).await?.workload.spec.containers;
-        Ok(containers.into_iter().next().map(|container| container.name).unwrap_or_default())
+        Ok(containers.into_iter().next().map_or_default(|container| container.name))
     }
 
     async fn running(&self, replica: &ReplicaId) -> Result<RunningReplica, String> {

@@ -43,7 +43,7 @@ impl Exporter {
         carrier: Arc<Carrier>,
         run_log: Arc<RunLog>,
     ) -> Result<Self, AgentError> {
-        let cluster = member.shared_state.own.cluster().map(ToString::to_string).unwrap_or_default();
+        let cluster = member.shared_state.own.cluster().map_or_default(ToString::to_string);
         let labels = [("cluster".to_owned(), cluster), ("member".to_owned(), member.name.clone())];
         let folder = config.state.join("samples");
         let opened =

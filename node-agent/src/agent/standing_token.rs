@@ -185,7 +185,7 @@ impl Keeper {
     }
 
     fn record(&self, kind: EventType, reason: &'static str, message: String) {
-        let object = self.member.shared_state.own.cluster().map(ToString::to_string).unwrap_or_default();
+        let object = self.member.shared_state.own.cluster().map_or_default(ToString::to_string);
         self.member.events.record(NewEvent { kind, reason, object_kind: "Cluster", object, message });
     }
 }

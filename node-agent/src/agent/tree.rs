@@ -76,7 +76,7 @@ pub(super) async fn build(
     // The carrier holds the member, which must not hold it in turn.
     let carried = Arc::downgrade(&carrier);
     codeco_actors::acm::doctor::set_channels(member, move || {
-        carried.upgrade().map(|carrier| carrier.views()).unwrap_or_default()
+        carried.upgrade().map_or_default(|carrier| carrier.views())
     });
 
     let (node, mut node_actors) =

@@ -145,8 +145,8 @@ pub(super) fn spawn(
         container: container.name.clone(),
         working_dir: container.working_dir.clone(),
         grace: workload.spec.stop_grace,
-        node_folder: options.state_folder.parent().map(bytes_of).unwrap_or_default(),
-        scratch: scratch.map(bytes_of).unwrap_or_default(),
+        node_folder: options.state_folder.parent().map_or_default(bytes_of),
+        scratch: scratch.map_or_default(bytes_of),
     };
     let mut command = Command::new(shim);
     // The init's standard input is its socket to the guard, standard output holds the launch data, and

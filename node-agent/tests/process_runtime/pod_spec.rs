@@ -391,7 +391,7 @@ async fn container_blocked_on_a_file_stops_without_starting() {
         // never ends.
         let release_fifo = async {
             while unblocks && runtime.list().await.unwrap()[0].phase != ReplicaPhase::Stopping {}
-            Some(writer).filter(|_| !unblocks)
+            (!unblocks).then_some(writer)
         };
         within(async { tokio::join!(runtime.stop(&id, token(1)), release_fifo) }).await.0.unwrap();
         assert_eq!(site.node.processes(), vec![]);

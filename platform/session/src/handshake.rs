@@ -58,7 +58,7 @@ impl NodeEventSubscription for Handshakes {
             info.actor.stop(Some("not attached".to_owned()));
             return;
         };
-        let claimed = info.peer_name.map(|name| name.name).unwrap_or_default();
+        let claimed = info.peer_name.map_or_default(|name| name.name);
         let certified = handshake_name(&session.identity);
         if claimed == certified {
             session.set_named();

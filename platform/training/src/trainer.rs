@@ -11,7 +11,6 @@ use crate::run_job;
 const NICENESS: i32 = 10;
 
 /// Reads a job from standard input, and writes its model to standard output or one line to standard error.
-#[must_use]
 pub fn trainer() -> ExitCode {
     // A refusal of either does no harm: every job ends by itself.
     let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));

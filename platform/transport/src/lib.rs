@@ -30,6 +30,10 @@
 //! | `reach` | a UDP reachability check |
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+// These are dependencies only for their features: see the workspace's Cargo.toml.
+use byteorder as _;
+use futures_io as _;
+
 mod accept;
 mod close;
 mod config;

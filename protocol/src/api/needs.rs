@@ -64,7 +64,7 @@ pub enum NeedError {
     /// No class has the name. One may yet be applied.
     #[error(
         "no SourceClass is named {class:?}{}",
-        similar.as_ref().map(|name| format!("; did you mean {name:?}?")).unwrap_or_default()
+        similar.as_ref().map_or_default(|name| format!("; did you mean {name:?}?"))
     )]
     UnknownClass {
         /// The name in the need.

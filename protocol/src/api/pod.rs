@@ -110,7 +110,7 @@ impl PodSpec {
 
     /// Returns the pod overhead: resources needed in addition to the containers' requests.
     pub(super) fn overhead(&self) -> Resources {
-        self.other.get("overhead").and_then(Value::as_object).map(parse_resource_list).unwrap_or_default()
+        self.other.get("overhead").and_then(Value::as_object).map_or_default(parse_resource_list)
     }
 }
 

@@ -177,7 +177,7 @@ impl CodecoApp {
     }
 
     fn rules_of(&self, service: &str) -> PlacementRules {
-        self.spec.placement.as_ref().map(|placement| placement.rules_for(service)).unwrap_or_default()
+        self.spec.placement.as_ref().map_or_default(|placement| placement.rules_for(service))
     }
 
     fn service_names(&self) -> Vec<String> {

@@ -41,7 +41,7 @@ fn describe(chunk: Chunk<'_>, error: TreeError) -> String {
     match error {
         TreeError::Syntax { message, line } => match line.and_then(|line| find_cause(chunk.text, line)) {
             Some(cause) => describe(chunk, TreeError::Caused(cause)),
-            None => format!("found text that is not YAML: {message}{}", line.map(at).unwrap_or_default()),
+            None => format!("found text that is not YAML: {message}{}", line.map_or_default(at)),
         },
         TreeError::Caused(Cause { line, found, expected, hint }) => {
             format!("found {found}, expected {expected}{}; {hint}", at(line))

@@ -126,7 +126,7 @@ impl WorkloadSpec {
     /// Returns the claims that come from templates.
     #[must_use]
     pub fn own_claims(&self) -> Vec<OwnClaim> {
-        self.stateful_field().map(|field| field.claims()).unwrap_or_default()
+        self.stateful_field().map_or_default(|field| field.claims())
     }
 
     /// Returns the specification with the host name, labels and claims of replica `index`. One without a

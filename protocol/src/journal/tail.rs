@@ -51,8 +51,8 @@ fn without_trailing_zeros(bytes: &[u8]) -> &[u8] {
 /// Returns `bytes` up to their first sector of zeros. They start at `offset` in the file.
 fn before_missing_sector(bytes: &[u8], offset: usize) -> &[u8] {
     let first_boundary = offset.next_multiple_of(SECTOR_LEN) - offset;
-    let mut sectors = bytes.get(first_boundary..).unwrap_or_default().chunks_exact(SECTOR_LEN);
-    match sectors.position(|sector| sector.iter().all(|byte| *byte == 0)) {
+    let (sectors, _) = bytes.get(first_boundary..).unwrap_or_default().as_chunks::<SECTOR_LEN>();
+    match sectors.iter().position(|sector| sector.iter().all(|byte| *byte == 0)) {
         Some(index) => &bytes[..first_boundary + index * SECTOR_LEN],
         None => bytes,
     }

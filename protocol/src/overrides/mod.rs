@@ -158,7 +158,7 @@ impl WorkloadSpec {
     /// Returns the tracks that the home has noted; none for a service that has had no overrides of containers.
     #[must_use]
     pub fn tracks(&self) -> Vec<Track> {
-        self.extensions.get::<TracksField>().ok().flatten().map(|field| field.tracks).unwrap_or_default()
+        self.extensions.get::<TracksField>().ok().flatten().map_or_default(|field| field.tracks)
     }
 
     /// Replaces the tracks.

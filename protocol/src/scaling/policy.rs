@@ -85,7 +85,7 @@ impl Scaling {
             max: autoscale.max,
             signal: kind.as_str().to_owned(),
             query: autoscale.query.clone().unwrap_or_default(),
-            metric_name: metric.map(|it| it.name.clone()).unwrap_or_default(),
+            metric_name: metric.map_or_default(|it| it.name.clone()),
             metric_port: metric.map_or(0, |it| it.port.into()),
             metric_path: metric.map_or("", |it| it.path.as_deref().unwrap_or(METRIC_PATH_DEFAULT)).to_owned(),
             per_replica_thousandths: per_replica.transpose()?,

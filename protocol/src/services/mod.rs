@@ -296,6 +296,6 @@ impl WorkloadSpec {
     pub fn catalog(&self) -> Catalog {
         let Ok(Some(CatalogField { bytes })) = self.extensions.get() else { return Catalog::default() };
         let config = bincode::config::standard().with_limit::<DECODED_BYTES_MAX>();
-        bincode::decode_from_slice(&bytes, config).map(|(catalog, _)| catalog).unwrap_or_default()
+        bincode::decode_from_slice(&bytes, config).map_or_default(|(catalog, _)| catalog)
     }
 }

@@ -30,7 +30,7 @@ fn description(schema: &Value) -> String {
 }
 
 fn elements(list: &Value) -> &[Value] {
-    list.as_array().map(Vec::as_slice).unwrap_or_default()
+    list.as_array().map_or_default(Vec::as_slice)
 }
 
 #[derive(Default)]

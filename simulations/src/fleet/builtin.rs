@@ -70,7 +70,7 @@ pub(super) fn read_referenced_file(folder: Option<&Path>, file: &str) -> Result<
     if let Some((_, text)) = FILES.iter().find(|(path, _)| file_name(path) == file) {
         return Ok((*text).to_owned());
     }
-    let why = local_read.and_then(Result::err).map(|error| format!(" ({error})")).unwrap_or_default();
+    let why = local_read.and_then(Result::err).map_or_default(|error| format!(" ({error})"));
     let builtin_names: Vec<&str> = FILES.iter().map(|(path, _)| file_name(path)).collect();
     Err(format!(
         "found no file {file} beside the scenario{why}: expected one there, or one of those that come with the program: {}",
@@ -93,7 +93,7 @@ pub(super) fn read(path: &Path) -> io::Result<String> {
 
 /// Returns the name and description of each built-in scenario.
 pub fn builtin() -> impl Iterator<Item = (&'static str, String)> {
-    ALL.iter().map(|(name, text)| (*name, Scenario::parse(name, text).map(|s| s.about).unwrap_or_default()))
+    ALL.iter().map(|(name, text)| (*name, Scenario::parse(name, text).map_or_default(|s| s.about)))
 }
 
 /// Returns the built-in scenario with this name, if there is one.

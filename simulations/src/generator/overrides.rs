@@ -87,9 +87,9 @@ fn written(entry: &Override) -> String {
         Some(selector) => format!("clusterSelector: {selector:?}"),
         None => format!("clusters: {:?}", entry.clusters),
     };
-    let replicas = entry.replicas.map(|count| format!(", replicas: {count}")).unwrap_or_default();
+    let replicas = entry.replicas.map_or_default(|count| format!(", replicas: {count}"));
     let ContainerOverride { name, image, resources } = &entry.containers[0];
-    let image = image.as_ref().map(|image| format!(", image: {image:?}")).unwrap_or_default();
+    let image = image.as_ref().map_or_default(|image| format!(", image: {image:?}"));
     let resources = format!("{{requests: {:?}, limits: {:?}}}", resources.requests, resources.limits);
     format!("{{{target}{replicas}, containers: [{{name: {name}{image}, resources: {resources}}}]}}")
 }

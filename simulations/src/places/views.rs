@@ -26,7 +26,7 @@ impl<S: Scene> Judged<'_, S> {
         let mut text = format!("\n  generation {}, waits {waits:?}", service.spec.generation);
         // Writing to a String does not fail.
         for ((_, index), entry) in app.replicas.iter().filter(|((name, _), _)| *name == service.name) {
-            let current = entry.mandate.as_ref().map(describe_mandate).unwrap_or_default();
+            let current = entry.mandate.as_ref().map_or_default(describe_mandate);
             let lost: Vec<_> = entry.lost.iter().map(describe_mandate).collect();
             let _ = write!(
                 text,

@@ -67,7 +67,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     }
     for (fleet, results) in fleets.iter_mut().zip(results) {
         // Measure node loss on a fleet that has been rebalanced.
-        fleet.placement = results.into_iter().next_back().map(|last| last.reached).unwrap_or_default();
+        fleet.placement = results.into_iter().next_back().map_or_default(|last| last.reached);
     }
     loss::add_rows(&mut report, &fleets, options, seed)?;
     Ok(report)

@@ -46,7 +46,7 @@ fn script(name: &str) -> PathBuf {
 }
 
 fn cache() -> PathBuf {
-    std::env::current_exe().unwrap_or_default().with_file_name("images")
+    crate::outside::profile_folder().join("images")
 }
 
 /// Machines on one switch with their registries. The calling thread is their outside client. All ends on drop.

@@ -48,7 +48,6 @@ struct Excused {
 }
 
 /// Runs the stories that the command line selects. They test `program`, unless `CODECO_PROGRAM` overrides it.
-#[must_use]
 pub fn main(program: &'static str, suite: Suite, modules: &[&'static [Story]]) -> ExitCode {
     let mut stories: Vec<&'static Story> = modules.iter().flat_map(|theme| theme.iter()).collect();
     if suite == Suite::Smoke {

@@ -59,7 +59,7 @@ pub(crate) fn used(cluster: &Cluster, namespace: &str, account: &str) -> BTreeSe
             continue;
         };
         let subresource =
-            target["subresource"].as_str().map(|subresource| format!("/{subresource}")).unwrap_or_default();
+            target["subresource"].as_str().map_or_default(|subresource| format!("/{subresource}"));
         let group = target["apiGroup"].as_str().unwrap_or_default().to_owned();
         let mut add_right =
             |verb: &str| rights.insert((group.clone(), format!("{resource}{subresource}"), verb.to_owned()));

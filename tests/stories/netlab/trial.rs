@@ -293,7 +293,7 @@ impl Trial {
             return fleet.codeco_at_hub(&["apply", "-f", &file]).is_ok();
         }
         let listed = fleet.codeco_at_hub(&["get", "apps", "-o", "json"]).unwrap_or_default();
-        let apps = serde_json::from_str::<List<AppView>>(&listed).map(|list| list.items).unwrap_or_default();
+        let apps = serde_json::from_str::<List<AppView>>(&listed).map_or_default(|list| list.items);
         let uid = apps.iter().find(|app| app.name.as_str() == name).map(|app| app.uid.to_string());
         let is_accepted = fleet.codeco_at_hub(&["delete", "app", name]).is_ok();
         self.deleted.extend(uid.filter(|_| is_accepted));

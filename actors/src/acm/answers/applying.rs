@@ -150,7 +150,7 @@ impl MemberFleet {
             // The bounds are found in the step that stores them, so that no other apply comes between.
             let Binding { spec, others, warnings } = home.bind(spec, &elsewhere)?;
             let present = home.find(&spec.context.namespace, &spec.context.name);
-            let data_warnings = present.map(|(_, app)| app.data_warnings(&spec)).unwrap_or_default();
+            let data_warnings = present.map_or_default(|(_, app)| app.data_warnings(&spec));
             // The home may have given the application up since the checks above.
             let applied = home
                 .check_generation(&spec, if_generation)

@@ -207,7 +207,7 @@ impl MemberFleet {
             by_member.extend(self.cert_view(identity, fact, now).map(|cert| (identity.id, cert)));
         }
         // Members that the authority certified but that have published no certificate.
-        for certified in self.authority.as_ref().map(|authority| authority.members()).unwrap_or_default() {
+        for certified in self.authority.as_ref().map_or_default(|authority| authority.members()) {
             let id = certified.identity.id;
             identities.entry(id).or_insert_with(|| certified.identity.clone());
             let state =
@@ -351,7 +351,7 @@ impl MemberFleet {
         let list = self.trust().list();
         let statuses = trust_statuses(&self.member.shared_state);
         let authority = self.authority.as_ref();
-        let awaited = authority.map(|authority| authority.awaited(&statuses)).unwrap_or_default();
+        let awaited = authority.map_or_default(|authority| authority.awaited(&statuses));
         let handover = authority.map_or(Handover::None, |authority| authority.handover());
         let hashes = list.roots.iter().filter_map(|der| KeyHash::of_certificate(der).ok());
         CaView {

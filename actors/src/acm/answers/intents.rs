@@ -105,7 +105,7 @@ fn service_intents(service: &ResolvedService) -> Vec<IntentView> {
     }
     let scaling = service.workload.scaling();
     if let Some(scaling) = &scaling {
-        let signal = scaling.signal_kind().map(|kind| format!(" by {kind}")).unwrap_or_default();
+        let signal = scaling.signal_kind().map_or_default(|kind| format!(" by {kind}"));
         let effect = format!(
             "the number of replicas follows the load, {}, and aims at {} % of what they can serve",
             if scaling.mode() == ScalingMode::Ahead {

@@ -68,7 +68,7 @@ impl MemberFleet {
         }
         let answers =
             join_all(leads.iter().map(|(_, lead)| self.inspect_node(*lead, InspectRequest::LostNodes))).await;
-        let certified = self.authority.as_ref().map(|authority| authority.members()).unwrap_or_default();
+        let certified = self.authority.as_ref().map_or_default(|authority| authority.members());
         let mut known: BTreeSet<MemberId> = nodes.iter().map(|node| node.id).collect();
         for ((cluster, _), answer) in leads.iter().zip(answers) {
             // The lost nodes of a lead that does not answer stay unlisted.

@@ -108,7 +108,7 @@ impl MemberFleet {
                 shared_state.point(id)
             };
             let address = member.address.map(|address| address.ip()).filter(|ip| !ip.is_unspecified());
-            let prefixes = view.node_addresses().map(|node| node.prefixes(address)).unwrap_or_default();
+            let prefixes = view.node_addresses().map_or_default(|node| node.prefixes(address));
             let node = Node { id, pid: view.identity.cluster()?.to_string(), address, prefixes, point };
             let is_alive = matches!(liveness(shared_state, view), Some(Liveness::Alive | Liveness::Suspect));
             is_alive.then(|| ((member.lead != Some(id), display_name(view)), node))

@@ -134,7 +134,7 @@ pub(super) fn node_view(shared_state: &SharedState, view: &View, now: BootTime) 
         address: member.address.map(|address| address.to_string()),
         age_ms,
         conditions,
-        labels: facts.map(|facts| facts.labels.iter().cloned().collect()).unwrap_or_default(),
+        labels: facts.map_or_default(|facts| facts.labels.iter().cloned().collect()),
         facts: fact_views,
         claims: view.claims().map(Vec::from_iter),
         compliance: rules.zip(facts).map(|(rules, facts)| ComplianceView::of(&rules.compliance, facts)),

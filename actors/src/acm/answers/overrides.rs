@@ -66,7 +66,7 @@ impl MemberFleet {
             return Vec::new();
         }
         let app = serde_json::from_str::<CodecoApp>(&spec.manifest_json);
-        app.map(|app| intents(&app, &self.labels_by_cluster())).unwrap_or_default()
+        app.map_or_default(|app| intents(&app, &self.labels_by_cluster()))
     }
 
     /// Returns a warning for each override that names an unknown cluster or matches none.

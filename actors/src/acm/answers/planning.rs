@@ -223,7 +223,7 @@ fn planned_view(planned: PlanEntry, sources: &BTreeMap<ReplicaId, String>) -> Pl
         from_node,
         reason,
         obstacle: planned.obstacle,
-        intents: view.as_ref().map(|view| view.intents.clone()).unwrap_or_default(),
-        candidates: view.map(|view| view.candidates).unwrap_or_default(),
+        intents: view.as_ref().map_or_default(|view| view.intents.clone()),
+        candidates: view.map_or_default(|view| view.candidates),
     }
 }

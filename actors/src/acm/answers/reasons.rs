@@ -257,7 +257,7 @@ fn filter_of((namespace, app, ..): &ReplicaName) -> Filter {
 
 fn not_found((_, app, service, index): &ReplicaName, warnings: &[String]) -> ApiError {
     let object = format!("replica/{app}/{service}-{index}");
-    let cause = warnings.first().map(|warning| format!(": {warning}")).unwrap_or_default();
+    let cause = warnings.first().map_or_default(|warning| format!(": {warning}"));
     let message = format!("{object} is not known{cause}");
     error(404, codes::REPLICA_NOT_FOUND, Some(object), message, "`codeco get replicas` lists what runs where")
 }

@@ -133,7 +133,7 @@ fn mark_sources(snapshot: &AppSnapshot, replica: &HomeReplica, row: &mut Replica
 /// Marks a running copy whose required source is not known to be fresh.
 fn mark_source_states(app: &App, copy: &Copy, row: &mut ReplicaView) {
     let service = app.spec.services.iter().find(|service| service.name == row.service);
-    let needs = service.map(|service| service.spec.needs()).unwrap_or_default();
+    let needs = service.map_or_default(|service| service.spec.needs());
     let is_required = |name: &&String| {
         needs.iter().any(|need| !need.preferred && name.split('/').next() == Some(&need.class))
     };

@@ -154,7 +154,7 @@ impl Located {
                     refusal.body.next = (code == codes::REPLICA_NOT_FOUND).then(|| NAME_ANOTHER.to_owned());
                     return refusal;
                 };
-                let cause = copy.fact.state.message.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
+                let cause = copy.fact.state.message.as_ref().map_or_default(|it| format!(": {it}"));
                 let message = format!("{words}; its copy on {} is not ready{cause}", self.node_name);
                 error(status, code, object, message, &self.advice_for_unready(code))
             }

@@ -127,7 +127,7 @@ impl MemberFleet {
         if dry_run {
             return Ok(RulesView { rules, warnings, ..self.rules_now() });
         }
-        let text = rules.map(|rules| serde_json::to_string(&rules).unwrap_or_default()).unwrap_or_default();
+        let text = rules.map_or_default(|rules| serde_json::to_string(&rules).unwrap_or_default());
         let version = next_version::<Rules>(&self.member);
         let adopted =
             authority.sign_rules(version, text).and_then(|signed| adopt::<Rules>(&self.member, signed));

@@ -85,7 +85,7 @@ impl MemberFleet {
         service: Option<ServiceName>,
     ) -> Result<Applied, ApiError> {
         self.ensure_owned(&namespace, &name).await?;
-        let of_service = service.as_ref().map(|service| format!("service {service} of ")).unwrap_or_default();
+        let of_service = service.as_ref().map_or_default(|service| format!("service {service} of "));
         let subject = format!("{of_service}app {namespace}/{name}");
         let object = Some(format!("app/{name}"));
         let key = (namespace.clone(), name.clone());

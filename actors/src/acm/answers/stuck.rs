@@ -17,9 +17,9 @@ impl MemberFleet {
         if filter.node.is_some() {
             return checks;
         }
-        let clusters = self.clusters(filter.clone()).await.map(|list| list.items).unwrap_or_default();
+        let clusters = self.clusters(filter.clone()).await.map_or_default(|list| list.items);
         checks.extend(clusters.iter().filter_map(cluster_finding));
-        let apps = self.apps(Filter::default()).await.map(|list| list.items).unwrap_or_default();
+        let apps = self.apps(Filter::default()).await.map_or_default(|list| list.items);
         let matches_filter =
             |app: &&AppView| filter.cluster.as_ref().is_none_or(|cluster| app.clusters.contains(cluster));
         checks.extend(apps.iter().filter(matches_filter).flat_map(app_findings));

@@ -37,7 +37,7 @@ impl MemberFleet {
         }
         let resolved = self.resolved(app)?;
         let earlier = self.versions_to_continue(&resolved, app).await?;
-        let present = earlier.first().map(CodecoApp::pins).unwrap_or_default();
+        let present = earlier.first().map_or_default(CodecoApp::pins);
         // An autoscaler changes the number in an object, and must not roll a moved tag out with it.
         if follows_tags(app) && earlier.first().is_some_and(|present| only_scales(app, present)) {
             app.spec.images = None;
@@ -199,7 +199,7 @@ pub(super) fn image_intents(app: &CodecoApp) -> Vec<IntentView> {
             effect: format!(
                 "fetched for {} by {}nodes with the runtime process",
                 service.service_name,
-                program.architecture.as_ref().map(|it| format!("{it} ")).unwrap_or_default()
+                program.architecture.as_ref().map_or_default(|it| format!("{it} "))
             ),
         })
     });

@@ -34,7 +34,7 @@ impl KnownLabels {
 /// Returns the end of a sentence that suggests the nearest of `known`; empty if none is near.
 pub(super) fn suggestion<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     let known: Vec<&str> = known.into_iter().collect();
-    nearest(word, &known).map(|meant| format!("; did you mean {meant:?}?")).unwrap_or_default()
+    nearest(word, &known).map_or_default(|meant| format!("; did you mean {meant:?}?"))
 }
 
 fn unknown_regions(wanted: &[String], labels: &KnownLabels) -> Vec<String> {

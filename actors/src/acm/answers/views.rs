@@ -213,7 +213,7 @@ pub(super) fn add_labels(app: &App, view: &mut AppView) {
         labels: BTreeMap<String, String>,
     }
     let manifest = serde_json::from_str::<Manifest>(&app.spec.manifest_json);
-    view.labels = manifest.map(|manifest| manifest.metadata.labels).unwrap_or_default();
+    view.labels = manifest.map_or_default(|manifest| manifest.metadata.labels);
     for (shown, service) in view.services.iter_mut().zip(&app.spec.services) {
         shown.labels = service.spec.pod_metadata().labels;
     }

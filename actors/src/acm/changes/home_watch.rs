@@ -88,7 +88,7 @@ impl HomeWatch {
     }
 
     pub(in crate::acm) fn take(&self) -> HomeNews {
-        self.0.lock().as_mut().map(|watched| std::mem::take(&mut watched.news)).unwrap_or_default()
+        self.0.lock().as_mut().map_or_default(|watched| std::mem::take(&mut watched.news))
     }
 
     /// Returns all applications and drained clusters as news, or `None` until the home has started.

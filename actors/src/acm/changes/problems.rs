@@ -230,8 +230,7 @@ pub(super) fn stopped_rollout(
     waves: Option<&RolloutView>,
     copy: Option<(&ReplicaView, StatusReason)>,
 ) -> Problem {
-    let wave =
-        waves.map(|rollout| format!(" in wave {} of {}", rollout.wave, rollout.waves)).unwrap_or_default();
+    let wave = waves.map_or_default(|rollout| format!(" in wave {} of {}", rollout.wave, rollout.waves));
     let stopped = format!("the rollout of app {} has stopped{wave}", app_name(key));
     let of_waves = waves.and_then(|rollout| evidence(&rollout.message));
     let Some((row, cause)) = copy else {

@@ -374,7 +374,7 @@ impl ChangeLog {
             node: row.key.node.clone(),
             phase: if is_in_doubt(row) { ReplicaPhase::Unknown } else { row.state.phase },
             restarting: row.state.is_restarting,
-            since: Some(row.state.since).filter(|_| !is_in_doubt(row)),
+            since: (!is_in_doubt(row)).then_some(row.state.since),
         };
         let replicas = self.replicas_in(reading);
         let visible = replicas.iter().filter(|row| reading.sees(Some(&row.key.app.namespace)));

@@ -128,7 +128,7 @@ impl NodeState {
             is_starting: false,
             is_certificate_due: false,
             upkeep: before.map_or(Upkeep::Open, |before| before.upkeep),
-            upkeep_since: before.map(|before| before.upkeep_since).unwrap_or_default(),
+            upkeep_since: before.map_or_default(|before| before.upkeep_since),
             full_since: before.and_then(|before| before.full_since),
         }
     }

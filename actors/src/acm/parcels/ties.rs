@@ -40,7 +40,7 @@ impl Ties {
             homes: homes.cloned().unwrap_or_default(),
             placing_homes: placing_homes.cloned().unwrap_or_default(),
             lead: lead.filter(|_| homes.is_some() || placing_homes.is_some()),
-            voters: homes.map(|_| needs.voters().clone()).unwrap_or_default(),
+            voters: homes.map_or_default(|_| needs.voters().clone()),
             ..Self::default()
         }
     }

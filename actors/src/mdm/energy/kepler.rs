@@ -249,8 +249,7 @@ impl<'a> Sample<'a> {
         self.labels
             .iter()
             .find(|(label_name, _)| *label_name == name)
-            .map(|(_, value)| value.clone())
-            .unwrap_or_default()
+            .map_or_default(|(_, value)| value.clone())
     }
 }
 

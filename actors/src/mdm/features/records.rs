@@ -152,9 +152,9 @@ fn record(written: Written) -> Record {
         id: written.id.0,
         state: written.state.map_or(SourceState::Fresh, |State(state)| state).into(),
         since_ms: 0,
-        attributes: written.attributes.map(|Attributes(all)| all).unwrap_or_default(),
-        address: written.address.map(|Text(address)| without_passwords(&address)).unwrap_or_default(),
-        device: written.device.map(|Text(device)| device).unwrap_or_default(),
+        attributes: written.attributes.map_or_default(|Attributes(all)| all),
+        address: written.address.map_or_default(|Text(address)| without_passwords(&address)),
+        device: written.device.map_or_default(|Text(device)| device),
     };
     Record {
         class: written.class.0,

@@ -83,6 +83,6 @@ impl Channels {
     /// Returns the counts of the flows that have ended at a service on this node.
     #[must_use]
     pub fn inflow(&self, receiver: &ServiceKey) -> Inflow {
-        self.inflows.0.lock().get(receiver).map(|counter| counter.advance(0)).unwrap_or_default()
+        self.inflows.0.lock().get(receiver).map_or_default(|counter| counter.advance(0))
     }
 }

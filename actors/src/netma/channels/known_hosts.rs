@@ -58,7 +58,7 @@ impl KnownHosts {
         let nodes: Vec<KnownNode> = foreign.take(NODES_LISTED_MAX).map(node).collect();
         let mut services = self.services.lock();
         let before = services.iter().position(|it| it.is(key)).and_then(|index| services.remove(index));
-        if before.map(|it| it.nodes).unwrap_or_default() != nodes {
+        if before.map_or_default(|it| it.nodes) != nodes {
             self.changes.notify_one();
         }
         if !nodes.is_empty() {

@@ -174,7 +174,7 @@ impl Channels {
     /// do not matter to it.
     fn standing_of(&self, receiver: &Side) -> Standing {
         match receiver {
-            Side::Here(bounds) => bounds.first().map(|bound| self.law().standing(bound)).unwrap_or_default(),
+            Side::Here(bounds) => bounds.first().map_or_default(|bound| self.law().standing(bound)),
             Side::There(_, standing) => standing.clone(),
         }
     }

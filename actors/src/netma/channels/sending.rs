@@ -439,7 +439,7 @@ impl Channels {
             result = exchange => result,
             () = silence => Err("it does not answer".to_owned().into()),
         };
-        let name = || line.state().agent.as_ref().map(|agent| agent.name.clone()).unwrap_or_default();
+        let name = || line.state().agent.as_ref().map_or_default(|agent| agent.name.clone());
         result.map_err(|refused| match refused {
             Refused::Otherwise(why) => format!("{}: {why}", name()).into(),
             other @ (Refused::Forbidden(_) | Refused::Waking) => other,

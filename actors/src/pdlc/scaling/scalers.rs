@@ -76,7 +76,7 @@ impl Scalers {
 
     /// Takes the ranges of the lead on this node, if there is one.
     pub fn observe(&self, lead: Option<&Lead>) {
-        let mut ranges = lead.map(Lead::ranges).unwrap_or_default();
+        let mut ranges = lead.map_or_default(Lead::ranges);
         // A lead that has not heard from all nodes knows which replicas are parked, but not which are ready.
         let is_complete = lead.is_some_and(Lead::is_ready);
         let mut sleepers = if is_complete { Vec::new() } else { std::mem::take(&mut ranges) };

@@ -142,7 +142,7 @@ impl Steering {
     }
 
     async fn read(&self, ranges: &[Range]) -> Vec<Load> {
-        let cluster = self.member.shared_state.own.cluster().map(ToString::to_string).unwrap_or_default();
+        let cluster = self.member.shared_state.own.cluster().map_or_default(ToString::to_string);
         let mut probes = Vec::new();
         let mut queries = Vec::new();
         for (position, range) in ranges.iter().enumerate() {

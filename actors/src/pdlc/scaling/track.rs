@@ -133,7 +133,7 @@ pub(super) fn history_name(range: &Range, steps: Steps) -> HistoryName {
         Some(Signal::Metric { name, .. }) => name,
         _ => "",
     };
-    let kind = range.scaling.signal_kind().map(|kind| kind.to_string()).unwrap_or_default();
+    let kind = range.scaling.signal_kind().map_or_default(|kind| kind.to_string());
     let signal = fingerprint(&format!("{} {kind} {detail}", steps.hour_ms));
     HistoryName { app: range.uid, service: range.service.clone(), signal }
 }
@@ -152,8 +152,8 @@ impl Track {
             name: history_name(range, steps),
             steps,
             per_replica,
-            core: memory.as_ref().map(|it| it.restore(per_replica, &situation(range))).unwrap_or_default(),
-            counts: memory.map(|memory| memory.counts).unwrap_or_default(),
+            core: memory.as_ref().map_or_default(|it| it.restore(per_replica, &situation(range))),
+            counts: memory.map_or_default(|memory| memory.counts),
             gauge: Gauge::default(),
             load: None,
             why: Why::Unmeasured,

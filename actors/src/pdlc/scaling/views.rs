@@ -118,7 +118,7 @@ fn view(cluster: &ClusterName, range: &Range, track: Option<&Track>) -> ScalerVi
         app: range.app.clone(),
         service: range.service.clone(),
         cluster: cluster.clone(),
-        signal: range.scaling.signal_kind().map(|kind| kind.to_string()).unwrap_or_default(),
+        signal: range.scaling.signal_kind().map_or_default(|kind| kind.to_string()),
         mode: range.scaling.mode().to_string(),
         limits: ScalingLimits { min: range.floor, max: range.ceiling },
         replicas: range.count(),

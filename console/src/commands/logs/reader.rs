@@ -92,7 +92,7 @@ impl Reader {
         };
         let mut selection = self.wish.selection.clone();
         selection.container = selection.container.or(here.as_ref().ok().map(|page| page.container.clone()));
-        let mut notes = here.as_ref().map(|page| page.notes.clone()).unwrap_or_default();
+        let mut notes = here.as_ref().map_or_default(|page| page.notes.clone());
         let mut places = if selection.node.is_none() { self.places(client) } else { Vec::new() };
         if let (Ok(page), Some(present)) = (&here, places.first().cloned()) {
             // The first place is that of the present copy. Those before an earlier copy there are older than its log.
@@ -133,7 +133,7 @@ impl Reader {
         let filter =
             Filter { namespace: Some(namespace.clone()), app: Some(app.clone()), ..Filter::default() };
         let mut decisions =
-            client.list::<DecisionView>("decisions", &filter).map(|list| list.items).unwrap_or_default();
+            client.list::<DecisionView>("decisions", &filter).map_or_default(|list| list.items);
         decisions
             .retain(|it| it.level == DecisionLevel::Node && it.service == *service && it.index == *index);
         decisions.sort_by_key(|decision| std::cmp::Reverse(decision.at));

@@ -118,7 +118,7 @@ fn ask(fixture: &Fixture, example: &Example) -> Message {
     for tag in added.into_iter().flat_map(|added| added.values_mut()).filter_map(|it| it.get_mut("tag")) {
         *tag = send(fixture, "GET", "network-map", "", "").json().unwrap()["meta"]["vtag"]["tag"].take();
     }
-    send(fixture, &request.start[0], path, &headers, &body.as_ref().map(Value::to_string).unwrap_or_default())
+    send(fixture, &request.start[0], path, &headers, &body.as_ref().map_or_default(Value::to_string))
 }
 
 /// Compares the events with which two streams begin. Those from the first patch on follow changes of the example's

@@ -7,11 +7,59 @@ export type WallTime = number;
 /**
  * State of an actor.
  */
-export type ActorState = "Running" | "BackingOff" | "GivenUp" | "Stopped";
+export type ActorState =
+  /**
+   * Processing messages.
+   */
+  | "Running"
+  /**
+   * Failed; waiting to be restarted.
+   */
+  | "BackingOff"
+  /**
+   * Failed too often. Its supervisor retries it occasionally.
+   */
+  | "GivenUp"
+  /**
+   * Stopped.
+   */
+  | "Stopped";
 /**
  * The kind of an actor's finding, the most urgent first.
  */
-export type ActorTrouble = "GivenUp" | "Stuck" | "Full" | "Behind" | "Restarting" | "WasFull" | "Failed" | "Other";
+export type ActorTrouble =
+  /**
+   * It has failed too often.
+   */
+  | "GivenUp"
+  /**
+   * It has been busy with one message for long.
+   */
+  | "Stuck"
+  /**
+   * Its mailbox is full.
+   */
+  | "Full"
+  /**
+   * Its mailbox grows, or messages wait long.
+   */
+  | "Behind"
+  /**
+   * It fails again and again, or waits for its restart.
+   */
+  | "Restarting"
+  /**
+   * Its mailbox was full a moment ago.
+   */
+  | "WasFull"
+  /**
+   * It has failed once in the last quarter of an hour.
+   */
+  | "Failed"
+  /**
+   * A kind that only a later version knows.
+   */
+  | "Other";
 /**
  * Bandwidth, in bits per second.
  */
@@ -23,7 +71,19 @@ export type Micros = number;
 /**
  * Status of a condition.
  */
-export type ConditionStatus = "True" | "False" | "Unknown";
+export type ConditionStatus =
+  /**
+   * The condition holds.
+   */
+  | "True"
+  /**
+   * The condition does not hold.
+   */
+  | "False"
+  /**
+   * The status is not known.
+   */
+  | "Unknown";
 /**
  * Carbon dioxide equivalents, in micrograms.
  */
@@ -35,82 +95,348 @@ export type MicroJoules = number;
 /**
  * Source of an energy figure, most accurate first.
  */
-export type EnergySource = "kepler" | "rapl" | "curve";
+export type EnergySource =
+  /**
+   * Kepler's counters: CPU and memory for a node, the application's own pods for an application.
+   */
+  | "kepler"
+  /**
+   * The RAPL registers of the node's CPUs. An application's share is derived from its CPU request.
+   */
+  | "rapl"
+  /**
+   * The node's declared power curve at its measured load. An application's share is derived from its CPU
+   * request.
+   */
+  | "curve";
 /**
  * The health of an application.
  */
-export type AppHealth = "Well" | "Changing" | "Short" | "Failed" | "Unknown";
+export type AppHealth =
+  /**
+   * Healthy: every replica is ready, has finished, or waits on purpose.
+   */
+  | "Well"
+  /**
+   * Progressing: it is starting, being updated, moving or being deleted.
+   */
+  | "Changing"
+  /**
+   * Degraded: a replica has failed, is lost, cannot be placed, or lacks something that it needs.
+   */
+  | "Short"
+  /**
+   * Its rollout has stopped, or the last run of a job failed.
+   */
+  | "Failed"
+  /**
+   * A cluster, home or source that the assessment needs is unreachable.
+   */
+  | "Unknown";
 /**
  * Phase of an application.
  */
-export type AppPhase = "Pending" | "Placing" | "Running" | "Degraded" | "Deleting";
+export type AppPhase =
+  /**
+   * Nothing decided yet.
+   */
+  | "Pending"
+  /**
+   * Some replicas are being placed, none has failed.
+   */
+  | "Placing"
+  /**
+   * Every replica runs.
+   */
+  | "Running"
+  /**
+   * A replica that should be running is not.
+   */
+  | "Degraded"
+  /**
+   * Being deleted. The record remains until every replica has been released.
+   */
+  | "Deleting";
 /**
  * The reason for the state of a replica or an application. The most serious sorts first.
  */
 export type StatusReason =
+  /**
+   * A new version has failed, and its rollout does not continue.
+   */
   | "RolloutStopped"
+  /**
+   * The last run of a job failed.
+   */
   | "JobFailed"
+  /**
+   * A container has exited and is being restarted. For a ready replica: one of the new copy beside it.
+   */
   | "CrashLoop"
+  /**
+   * The replica has failed and will not be restarted.
+   */
   | "ReplicaFailed"
+  /**
+   * An image cannot be pulled.
+   */
   | "ImageUnavailable"
+  /**
+   * The runtime cannot create or start a container.
+   */
   | "CannotStart"
+  /**
+   * The replica's node is unreachable.
+   */
   | "NodeUnreachable"
+  /**
+   * The replica's node is reachable, but does not report it.
+   */
   | "NotReported"
+  /**
+   * The replica has started, but does not become ready.
+   */
   | "NotReady"
+  /**
+   * The replica does not finish stopping.
+   */
   | "StillStopping"
+  /**
+   * The node that has the replica's data cannot run it.
+   */
   | "WaitingForData"
+  /**
+   * Another application has a Service of the same name.
+   */
   | "ServiceNameTaken"
+  /**
+   * No node has a free and fresh source that the replica needs.
+   */
   | "SourceUnavailable"
+  /**
+   * No node has enough free resources.
+   */
   | "InsufficientCapacity"
+  /**
+   * No link has enough bandwidth for an `ASSURED` channel.
+   */
   | "LinkFull"
+  /**
+   * A node that might run the replica is cordoned.
+   */
   | "NodeCordoned"
+  /**
+   * No node matches the replica's selectors.
+   */
   | "NoMatchingNode"
+  /**
+   * The replica cannot be placed, for another reason.
+   */
   | "Unschedulable"
+  /**
+   * The replica runs, but its source is gone or stale.
+   */
   | "SourceLost"
+  /**
+   * Calls to a Service fail.
+   */
   | "ServiceUnreachable"
+  /**
+   * The replica's cluster is unreachable. It may still be running.
+   */
   | "ClusterUnreachable"
+  /**
+   * The replica's cluster has no leader.
+   */
   | "NoLeader"
+  /**
+   * The application's home is unreachable.
+   */
   | "HomeUnreachable"
+  /**
+   * The state of the replica's source is not known.
+   */
   | "SourceUnknown"
+  /**
+   * The replica cannot leave a node or cluster that is being drained.
+   */
   | "DrainBlocked"
+  /**
+   * The replica must be replaced, and its replacement cannot be placed.
+   */
   | "ReplacementBlocked"
+  /**
+   * A failed version was rolled back automatically.
+   */
   | "RolledBack"
+  /**
+   * A service cannot be autoscaled.
+   */
   | "ScalingImpaired"
+  /**
+   * A cluster or node is being chosen. This is no problem.
+   */
   | "Scheduling"
+  /**
+   * The replica waits for its cluster's wave. This is no problem.
+   */
   | "WaitingForWave"
+  /**
+   * The job waits for cleaner electricity. This is no problem.
+   */
   | "Deferred"
+  /**
+   * A new copy is starting beside this one on its node. This is no problem.
+   */
   | "NextCopyStarting"
+  /**
+   * Only the cluster's leader has reported the replica's phase, not yet its node.
+   */
   | "ReportedByLeader"
+  /**
+   * A reason that a later release has added.
+   */
   | "Other";
 /**
  * Main optimisation goal of placement. Defaults to `Balanced`.
  */
-export type Profile = "Greenness" | "Resilience" | "Latency" | "Cost" | "Balanced";
+export type Profile =
+  /**
+   * Energy and carbon.
+   */
+  | "Greenness"
+  /**
+   * Surviving failures of nodes, clusters and links.
+   */
+  | "Resilience"
+  /**
+   * Channel latency.
+   */
+  | "Latency"
+  /**
+   * Price of the resources used.
+   */
+  | "Cost"
+  /**
+   * Equal weight for all goals.
+   */
+  | "Balanced";
 /**
  * Phase of a rollout.
  */
-export type RolloutPhase = "Updating" | "Soaking" | "Waiting" | "Stopped" | "Complete";
+export type RolloutPhase =
+  /**
+   * Clusters are being updated.
+   */
+  | "Updating"
+  /**
+   * The wave is healthy, and the rollout goes on or completes after the soak time.
+   */
+  | "Soaking"
+  /**
+   * No cluster can be updated for now.
+   */
+  | "Waiting"
+  /**
+   * The version has failed, and no further cluster gets it.
+   */
+  | "Stopped"
+  /**
+   * Every cluster has the version.
+   */
+  | "Complete";
 /**
  * The state of one cluster in a rollout. The most urgent sorts first.
  */
 export type SiteState =
-  "Failed" | "Unready" | "Updating" | "Unknown" | "WrongWindow" | "Closed" | "Off" | "Due" | "Updated";
+  /**
+   * A new copy has failed, or the cluster has made no progress within the deadline.
+   */
+  | "Failed"
+  /**
+   * A new copy is not ready, and may have failed.
+   */
+  | "Unready"
+  /**
+   * It is being updated.
+   */
+  | "Updating"
+  /**
+   * It has not reported its copies yet.
+   */
+  | "Unknown"
+  /**
+   * Its window cannot be read, and counts as closed.
+   */
+  | "WrongWindow"
+  /**
+   * Its window is closed.
+   */
+  | "Closed"
+  /**
+   * It cannot be reached, or none of its nodes with a replica can.
+   */
+  | "Off"
+  /**
+   * It waits for its wave.
+   */
+  | "Due"
+  /**
+   * It has the version.
+   */
+  | "Updated";
 /**
  * Behaviour of a replica with a claim or a host path when its node cannot run it. Defaults to `stay`.
  */
-export type DataPolicy = "stay" | "leaveBehind";
+export type DataPolicy =
+  /**
+   * Wait for the node that has the data.
+   */
+  | "stay"
+  /**
+   * Start elsewhere. This suits data that every node reaches, or that may be lost.
+   */
+  | "leaveBehind";
 /**
  * Unit that gets one replica each: node, cluster or source.
  */
-export type Each = "node" | "cluster" | "source";
+export type Each =
+  /**
+   * Every node that matches the selector.
+   */
+  | "node"
+  /**
+   * Every cluster that matches the selector.
+   */
+  | "cluster"
+  /**
+   * Every source that meets the service's first need.
+   */
+  | "source";
 /**
  * The times at which a job runs.
  */
-export type JobKind = "Once" | "Scheduled";
+export type JobKind =
+  /**
+   * Once for each change or restart.
+   */
+  | "Once"
+  /**
+   * At the times of its schedule.
+   */
+  | "Scheduled";
 /**
  * Behaviour of a replica while its node is cut off. The default depends on the volumes.
  */
-export type Partition = "fence" | "autonomous";
+export type Partition =
+  /**
+   * At most one copy runs.
+   */
+  | "fence"
+  /**
+   * The copy keeps running; a second copy may run for a while.
+   */
+  | "autonomous";
 /**
  * CPU, in millicores.
  */
@@ -122,111 +448,528 @@ export type Bytes = number;
 /**
  * State of a source.
  */
-export type SourceStatus = "Fresh" | "Stale" | "Gone" | "Unknown";
+export type SourceStatus =
+  /**
+   * It is present, or its data arrive.
+   */
+  | "Fresh"
+  /**
+   * It has been silent for longer than its class allows.
+   */
+  | "Stale"
+  /**
+   * It was unplugged, or has declared its end.
+   */
+  | "Gone"
+  /**
+   * Its watcher cannot tell, or is not heard.
+   */
+  | "Unknown";
 /**
  * The role of an API token. Each role includes the rights of the previous one.
  */
-export type ApiRole = "viewer" | "operator" | "admin";
+export type ApiRole =
+  /**
+   * Reads everything except manifests, including logs. No role can read tokens.
+   */
+  | "viewer"
+  /**
+   * Also reads manifests, plans, applies and deletes applications, removes nodes that are gone, and releases
+   * brakes.
+   */
+  | "operator"
+  /**
+   * Also manages tokens and the fleet's rules, reads the audit trail and injects faults.
+   */
+  | "admin";
 /**
  * State of a certificate.
  */
-export type CertState = "Valid" | "Due" | "Expired" | "Revoked" | "Unknown";
+export type CertState =
+  /**
+   * Valid.
+   */
+  | "Valid"
+  /**
+   * Valid, and due for renewal.
+   */
+  | "Due"
+  /**
+   * Expired. The member can only use it to renew.
+   */
+  | "Expired"
+  /**
+   * It was revoked.
+   */
+  | "Revoked"
+  /**
+   * Issued by this hub, but the member has not reported since.
+   */
+  | "Unknown";
 /**
  * The kind of a [`Subject`].
  */
-export type SubjectKind = "Cluster" | "Node" | "App" | "Replica" | "Hub";
+export type SubjectKind =
+  /**
+   * A cluster.
+   */
+  | "Cluster"
+  /**
+   * A node.
+   */
+  | "Node"
+  /**
+   * An application.
+   */
+  | "App"
+  /**
+   * A replica.
+   */
+  | "Replica"
+  /**
+   * A hub.
+   */
+  | "Hub";
 /**
  * Severity of an event.
  */
-export type EventType = "Normal" | "Warning";
+export type EventType =
+  /**
+   * Informational.
+   */
+  | "Normal"
+  /**
+   * Needs attention.
+   */
+  | "Warning";
 /**
  * The reason why a channel has refused or ended a connection, or dropped a datagram.
  */
 export type LossReason =
+  /**
+   * The agent cannot listen at the channel's address.
+   */
   | "NoEntrance"
+  /**
+   * The caller is no copy of the sender.
+   */
   | "Stranger"
+  /**
+   * The caller could not be checked, usually because it had closed its socket.
+   */
   | "Unchecked"
+  /**
+   * The sender's agent carries as many connections as it can.
+   */
   | "TooManyFlows"
+  /**
+   * No copy of the receiver was known and ready in time.
+   */
   | "NoReceiver"
+  /**
+   * No node of the receiver answers.
+   */
   | "Unreachable"
+  /**
+   * The receiver's node has refused, for example because nothing listens on the port.
+   */
   | "Refused"
+  /**
+   * Residency forbids it.
+   */
   | "Forbidden"
+  /**
+   * The connection between the agents broke while it was in use.
+   */
   | "Broken"
+  /**
+   * The socket that a datagram was meant for had been closed.
+   */
   | "SocketClosed"
+  /**
+   * The socket that a datagram was meant for had no room for it.
+   */
   | "SocketFull"
+  /**
+   * Datagrams came faster than the channel carries them.
+   */
   | "Overload"
+  /**
+   * A datagram is too long for the address family at the other end.
+   */
   | "TooLong"
+  /**
+   * A UDP flow made room for a new one while it may have been waiting for an answer.
+   */
   | "Displaced"
+  /**
+   * A reason of a later version.
+   */
   | "Other";
 /**
  * The state of the way to a channel's receivers, the best first.
  */
-export type TrafficStatus = "Up" | "Idle" | "Down" | "NoReceiver";
+export type TrafficStatus =
+  /**
+   * A receiver's node answers.
+   */
+  | "Up"
+  /**
+   * A receiver is known, and no connection has needed it lately.
+   */
+  | "Idle"
+  /**
+   * No receiver's node answers.
+   */
+  | "Down"
+  /**
+   * No copy of the receiver is known.
+   */
+  | "NoReceiver";
 /**
  * Status of a cluster.
  */
-export type ClusterStatus = "Ready" | "Degraded" | "NoLead" | "Unknown";
+export type ClusterStatus =
+  /**
+   * The lead is reachable and every node is ready.
+   */
+  | "Ready"
+  /**
+   * The lead is reachable and some node is not ready.
+   */
+  | "Degraded"
+  /**
+   * The cluster has no lead.
+   */
+  | "NoLead"
+  /**
+   * No member of the cluster is reachable.
+   */
+  | "Unknown";
 /**
  * A candidate's answer to a request for a bid.
  */
-export type BidAnswer = "Yes" | "No" | "Silent";
+export type BidAnswer =
+  /**
+   * The candidate can run the replica.
+   */
+  | "Yes"
+  /**
+   * The candidate cannot run the replica.
+   */
+  | "No"
+  /**
+   * The candidate did not answer in time.
+   */
+  | "Silent";
 /**
  * The outcome for one cluster or node.
  */
-export type Standing = "Chosen" | "Worse" | "Fits" | "Refused" | "NotAsked" | "Silent";
+export type Standing =
+  /**
+   * It got the replica.
+   */
+  | "Chosen"
+  /**
+   * It passed every filter, and another place scored better.
+   */
+  | "Worse"
+  /**
+   * It passes every filter, and did not lose by its score.
+   */
+  | "Fits"
+  /**
+   * It fails a filter.
+   */
+  | "Refused"
+  /**
+   * It was not asked.
+   */
+  | "NotAsked"
+  /**
+   * It did not answer.
+   */
+  | "Silent";
 /**
  * Level at which a decision was made.
  */
-export type DecisionLevel = "Cluster" | "Node";
+export type DecisionLevel =
+  /**
+   * The home chose a cluster.
+   */
+  | "Cluster"
+  /**
+   * The lead chose a node.
+   */
+  | "Node";
 /**
  * Outcome of a check.
  */
-export type Verdict = "Ok" | "Warning" | "Failed";
+export type Verdict =
+  /**
+   * The check passed.
+   */
+  | "Ok"
+  /**
+   * Working, but degraded or about to fail.
+   */
+  | "Warning"
+  /**
+   * The check failed.
+   */
+  | "Failed";
 /**
  * The relation that an edge states.
  */
-export type EdgeKind = "Feeds" | "NeededBy" | "Channel" | "ReleasedChannel" | "RunsOn";
+export type EdgeKind =
+  /**
+   * A copy of the service is bound to the source.
+   */
+  | "Feeds"
+  /**
+   * The service needs the class, and none of its copies has such a source.
+   */
+  | "NeededBy"
+  /**
+   * A channel leads from one service to the other. It binds both to the same regions.
+   */
+  | "Channel"
+  /**
+   * As `Channel`, but an admin has released it, so it may lead out of those regions.
+   */
+  | "ReleasedChannel"
+  /**
+   * The service has a copy on the node.
+   */
+  | "RunsOn";
 /**
  * The kind of thing that a vertex stands for.
  */
-export type VertexKind = "Source" | "Class" | "Service" | "Place";
+export type VertexKind =
+  /**
+   * A source that a copy is bound to.
+   */
+  | "Source"
+  /**
+   * All other sources of a class.
+   */
+  | "Class"
+  /**
+   * A service.
+   */
+  | "Service"
+  /**
+   * A node that runs a copy.
+   */
+  | "Place";
 /**
  * Source of a link's figures.
  */
-export type LinkSource = "Measured" | "Estimated" | "Unknown";
+export type LinkSource =
+  /**
+   * Measured by the member at the near end.
+   */
+  | "Measured"
+  /**
+   * The round-trip time is estimated from the network coordinates of both ends.
+   */
+  | "Estimated"
+  /**
+   * No figures are available.
+   */
+  | "Unknown";
 /**
  * Status of a link.
  */
-export type LinkStatus = "Up" | "Silent" | "Down" | "Idle" | "Unmeasured";
+export type LinkStatus =
+  /**
+   * The remote member answers.
+   */
+  | "Up"
+  /**
+   * An answer is overdue.
+   */
+  | "Silent"
+  /**
+   * The remote member is considered dead.
+   */
+  | "Down"
+  /**
+   * The connection is no longer kept open; the measurements are old.
+   */
+  | "Idle"
+  /**
+   * There never was a connection.
+   */
+  | "Unmeasured";
 /**
  * State of a cluster's gate, or `Learner` for the training hub's row.
  */
-export type ModelState = "Off" | "NoModel" | "Shadow" | "Active" | "Learner";
+export type ModelState =
+  /**
+   * Learning is disabled in the cluster.
+   */
+  | "Off"
+  /**
+   * There is no model to evaluate yet.
+   */
+  | "NoModel"
+  /**
+   * Forecasts are made and evaluated, but do not affect placement.
+   */
+  | "Shadow"
+  /**
+   * Forecasts contribute to placement scores.
+   */
+  | "Active"
+  /**
+   * The row is about a hub or a lead that trains, or that sums the updates of sites.
+   */
+  | "Learner";
 /**
  * The way in which a model was trained.
  */
-export type ModelOrigin = "Shipped" | "Hub" | "Federated" | "Site" | "Other";
+export type ModelOrigin =
+  /**
+   * On public data. It is part of the program.
+   */
+  | "Shipped"
+  /**
+   * By a hub, on the summaries of nodes.
+   */
+  | "Hub"
+  /**
+   * By a group of sites, in rounds with masked updates.
+   */
+  | "Federated"
+  /**
+   * By one site, on its own data.
+   */
+  | "Site"
+  /**
+   * In a way of a later version.
+   */
+  | "Other";
 /**
  * Origin of a fact.
  */
-export type FactSource = "Discovered" | "Declared";
+export type FactSource =
+  /**
+   * Discovered by the node.
+   */
+  | "Discovered"
+  /**
+   * Declared by an operator.
+   */
+  | "Declared";
 /**
  * Status of a node.
  */
-export type NodeStatus = "Ready" | "NotReady" | "Joining" | "CutOff" | "Unknown";
+export type NodeStatus =
+  /**
+   * Accepts work.
+   */
+  | "Ready"
+  /**
+   * Reachable, but does not accept work.
+   */
+  | "NotReady"
+  /**
+   * Has not finished joining.
+   */
+  | "Joining"
+  /**
+   * Cannot reach any other member.
+   */
+  | "CutOff"
+  /**
+   * Not reachable.
+   */
+  | "Unknown";
 /**
  * A moment of a placement.
  */
-export type PlacementStepName = "Bid" | "Offer" | "Reserve" | "Commit" | "Ready";
+export type PlacementStepName =
+  /**
+   * The home asked clusters for bids.
+   */
+  | "Bid"
+  /**
+   * The home chose the cluster, and offered it the replica.
+   */
+  | "Offer"
+  /**
+   * The lead chose the node, and asked it to reserve.
+   */
+  | "Reserve"
+  /**
+   * The node committed to the copy.
+   */
+  | "Commit"
+  /**
+   * The copy was first ready.
+   */
+  | "Ready";
 /**
  * The treatment of a topic at the border of a private cluster.
  */
-export type Fate = "Leaves" | "Reduced" | "Masked" | "Stays";
+export type Fate =
+  /**
+   * It leaves as from any cluster.
+   */
+  | "Leaves"
+  /**
+   * It leaves without the parts that come from measured use.
+   */
+  | "Reduced"
+  /**
+   * It leaves under a mask, which comes off only in the sum over several clusters.
+   */
+  | "Masked"
+  /**
+   * It does not leave.
+   */
+  | "Stays";
 /**
  * Phase of a replica.
  */
 export type ReplicaPhase =
-  "Pending" | "Reserving" | "Starting" | "Running" | "Stopping" | "Finished" | "Failed" | "Lost" | "Unknown";
+  /**
+   * No node is chosen.
+   */
+  | "Pending"
+  /**
+   * A node was asked to reserve resources.
+   */
+  | "Reserving"
+  /**
+   * Its processes are being started.
+   */
+  | "Starting"
+  /**
+   * Its processes run.
+   */
+  | "Running"
+  /**
+   * Its processes were asked to stop.
+   */
+  | "Stopping"
+  /**
+   * It exited and will not be restarted. With `nextRunAt`: it is a job that waits for its time.
+   */
+  | "Finished"
+  /**
+   * It failed and will not be restarted for now.
+   */
+  | "Failed"
+  /**
+   * Its node is considered lost.
+   */
+  | "Lost"
+  /**
+   * There is no recent report of it.
+   */
+  | "Unknown";
 /**
  * Names, each of which may end in `*`.
  */
@@ -234,69 +977,269 @@ export type Patterns = string[];
 /**
  * Quality of service of an application. Defaults to `BestEffort`.
  */
-export type QosClass = "Gold" | "Silver" | "BestEffort";
+export type QosClass =
+  /**
+   * Highest priority.
+   */
+  | "Gold"
+  /**
+   * Higher priority than best effort.
+   */
+  | "Silver"
+  /**
+   * Lowest priority; uses the remaining capacity.
+   */
+  | "BestEffort";
 export type SecurityStandard = "baseline" | "privileged";
 /**
  * The result of a run.
  */
-export type RunResult = "Running" | "Succeeded" | "Failed" | "DeadlineExceeded" | "BackoffLimitExceeded" | "Stopped";
+export type RunResult =
+  /**
+   * It is under way, or waits for a retry.
+   */
+  | "Running"
+  /**
+   * All its containers have exited with status 0.
+   */
+  | "Succeeded"
+  /**
+   * It has failed, and had no retries.
+   */
+  | "Failed"
+  /**
+   * It has not ended within its `activeDeadlineSeconds`.
+   */
+  | "DeadlineExceeded"
+  /**
+   * It has failed in every try that its `backoffLimit` allows.
+   */
+  | "BackoffLimitExceeded"
+  /**
+   * It was cut off. It begins anew, unless the replica is no longer wanted.
+   */
+  | "Stopped";
 /**
  * The reason why a run was cut off.
  */
-export type StopCause = "Ordered" | "Restart" | "LeaseExpired" | "Evicted" | "Lost";
+export type StopCause =
+  /**
+   * Its lead has ordered it: for a preemption, because the replica was taken away, or because the copy did not
+   * get to work before a change or a drain.
+   */
+  | "Ordered"
+  /**
+   * Its lead has ordered it, and the next run is that of a `codeco restart`.
+   */
+  | "Restart"
+  /**
+   * Its node's lease has ended.
+   */
+  | "LeaseExpired"
+  /**
+   * Its node has evicted or refused it.
+   */
+  | "Evicted"
+  /**
+   * Its processes or its pod were lost, as in a reboot.
+   */
+  | "Lost";
 /**
  * The cause of a run.
  */
-export type RunTrigger = "Schedule" | "Apply" | "Restart" | "Run";
+export type RunTrigger =
+  /**
+   * A time of its schedule.
+   */
+  | "Schedule"
+  /**
+   * A new or changed manifest.
+   */
+  | "Apply"
+  /**
+   * `codeco restart`.
+   */
+  | "Restart"
+  /**
+   * `codeco run`.
+   */
+  | "Run";
 /**
  * The kind of a scaler's problem, and the reason of the condition `ScalingActive`.
  */
 export type ScalingFault =
+  /**
+   * The load cannot be read.
+   */
   | "SignalMissing"
+  /**
+   * The load of some copies cannot be read.
+   */
   | "SignalPartial"
+  /**
+   * The load has not been measured anew.
+   */
   | "SignalStale"
+  /**
+   * The load is no number, is negative, or is beyond belief.
+   */
   | "SignalAbsurd"
+  /**
+   * Callers can reach the service without an agent, which would count them.
+   */
   | "CallersUnseen"
+  /**
+   * No node has room for a replica that the load needs.
+   */
   | "NoRoom"
+  /**
+   * A replica that the load needs does not get ready.
+   */
   | "ReplicaNotReady"
+  /**
+   * The cluster's lead is of a release that does not scale.
+   */
   | "LeadTooOld"
+  /**
+   * A kind of a later version.
+   */
   | "Other";
 /**
  * The party that answers at an endpoint.
  */
-export type EndpointKind = "LoadBalancer" | "NodePort" | "Replica";
+export type EndpointKind =
+  /**
+   * The load balancer of a Kubernetes cluster.
+   */
+  | "LoadBalancer"
+  /**
+   * A node, for any ready copy.
+   */
+  | "NodePort"
+  /**
+   * One copy itself.
+   */
+  | "Replica";
 /**
  * Protocol of a port. Defaults to `TCP`.
  */
-export type PortProtocol = "TCP" | "UDP" | "SCTP";
+export type PortProtocol =
+  /**
+   * TCP.
+   */
+  | "TCP"
+  /**
+   * UDP.
+   */
+  | "UDP"
+  /**
+   * SCTP.
+   */
+  | "SCTP";
 /**
  * Authority of the fleet over pods that it does not manage. Each level includes the previous ones.
  */
-export type Authority = "observe" | "place" | "move";
+export type Authority =
+  /**
+   * Only observe, and report the placements that the fleet would have made.
+   */
+  | "observe"
+  /**
+   * Schedule pods that name this scheduler.
+   */
+  | "place"
+  /**
+   * Also preempt pods for more important ones.
+   */
+  | "move";
 /**
  * The cause of a trouble.
  */
 export type AttentionCause =
+  /**
+   * A new version has failed, and its rollout does not go on.
+   */
   | "RolloutStopped"
+  /**
+   * The last run of a job has failed.
+   */
   | "RunFailed"
+  /**
+   * A home has taken a failed version back.
+   */
   | "RolledBack"
+  /**
+   * Replicas have failed, or were lost with their nodes.
+   */
   | "AppsShort"
+  /**
+   * Replicas find no place.
+   */
   | "AppsWaiting"
+  /**
+   * Replicas wait for the nodes that have their data.
+   */
   | "AppsAwaitData"
+  /**
+   * Scaled services cannot follow their load.
+   */
   | "ScalingImpaired"
+  /**
+   * Replicas fail to reach Services.
+   */
   | "ServicesUnreachable"
+  /**
+   * Residency forbids channels. Only `codeco status` adds this cause, from the list of channels.
+   */
   | "ChannelsForbidden"
+  /**
+   * Clusters are not heard.
+   */
   | "ClustersSilent"
+  /**
+   * Clusters have no lead.
+   */
   | "NoLead"
+  /**
+   * Leads have suspended failover.
+   */
   | "Braked"
+  /**
+   * Nodes of clusters that are heard do not answer.
+   */
   | "NodesDown"
+  /**
+   * Nodes answer, but take no work.
+   */
   | "NodesNotReady"
+  /**
+   * Certificates should have been renewed by now.
+   */
   | "CertificatesExpiring"
+  /**
+   * A hub is not heard.
+   */
   | "HubSilent";
 /**
  * The health of a cluster.
  */
-export type ClusterHealth = "Well" | "Degraded" | "Silent" | "Unknown";
+export type ClusterHealth =
+  /**
+   * It has a lead, and every node is ready.
+   */
+  | "Well"
+  /**
+   * It is heard, but has no lead, an engaged brake, or a node that is not ready.
+   */
+  | "Degraded"
+  /**
+   * It was heard, and is not now. It may run on by itself.
+   */
+  | "Silent"
+  /**
+   * The member that answers cannot know.
+   */
+  | "Unknown";
 
 export interface Api {
   routes: Routes;
@@ -370,11 +1313,15 @@ export interface Routes {
     answer: AuditEntryList;
   };
   "/ca": {
-    parameters: {};
+    parameters: {
+      [k: string]: never;
+    };
     answer: CaView;
   };
   "/ca/api": {
-    parameters: {};
+    parameters: {
+      [k: string]: never;
+    };
     answer: ApiAuthorityView;
   };
   "/certs": {
@@ -490,7 +1437,9 @@ export interface Routes {
     answer: DoctorView;
   };
   "/endpoints": {
-    parameters: {};
+    parameters: {
+      [k: string]: never;
+    };
     answer: EndpointViewList;
   };
   "/events": {
@@ -651,8 +1600,12 @@ export interface Routes {
     answer: NodeViewList;
   };
   "/openapi.json": {
-    parameters: {};
-    answer: {};
+    parameters: {
+      [k: string]: never;
+    };
+    answer: {
+      [k: string]: unknown;
+    };
   };
   "/placements/{namespace}/{app}/{service}/{index}": {
     parameters: {
@@ -741,7 +1694,9 @@ export interface Routes {
     answer: ReplicaViewList;
   };
   "/rules": {
-    parameters: {};
+    parameters: {
+      [k: string]: never;
+    };
     answer: RulesView;
   };
   "/runs": {
@@ -838,11 +1793,15 @@ export interface Routes {
     answer: ShadowViewList;
   };
   "/sign-in": {
-    parameters: {};
+    parameters: {
+      [k: string]: never;
+    };
     answer: SignInView;
   };
   "/source-classes": {
-    parameters: {};
+    parameters: {
+      [k: string]: never;
+    };
     answer: ClassDocumentList;
   };
   "/sources": {
@@ -914,7 +1873,9 @@ export interface Routes {
     answer: ReplicaRowList;
   };
   "/tokens": {
-    parameters: {};
+    parameters: {
+      [k: string]: never;
+    };
     answer: TokenViewList;
   };
   "/usage": {
@@ -969,7 +1930,9 @@ export interface Routes {
     answer: ServiceUsageViewList;
   };
   "/version": {
-    parameters: {};
+    parameters: {
+      [k: string]: never;
+    };
     answer: VersionView;
   };
   "/watch": {
@@ -979,7 +1942,9 @@ export interface Routes {
     answer: unknown;
   };
   "/whoami": {
-    parameters: {};
+    parameters: {
+      [k: string]: never;
+    };
     answer: WhoAmIView;
   };
 }
@@ -1019,6 +1984,8 @@ export interface ActorView {
   busyForUs?: number | null;
   /**
    * Panics and errors that have ended it.
+   *
+   * @default 0
    */
   failures: number;
   /**
@@ -1031,6 +1998,8 @@ export interface ActorView {
   handled: number;
   /**
    * Messages handled per second in the last minute.
+   *
+   * @default 0
    */
   handledPerSecond: number;
   /**
@@ -1079,6 +2048,8 @@ export interface ActorView {
   restarts: number;
   /**
    * Messages refused because the mailbox was full.
+   *
+   * @default 0
    */
   shed: number;
   state: ActorState;
@@ -1369,6 +2340,8 @@ export interface AppViewList {
 export interface AppView {
   /**
    * Channels.
+   *
+   * @default []
    */
   channels: ChannelView[];
   /**
@@ -1377,6 +2350,8 @@ export interface AppView {
   clusters: string[];
   /**
    * Conditions.
+   *
+   * @default []
    */
   conditions: Condition[];
   createdAt: WallTime;
@@ -1399,6 +2374,8 @@ export interface AppView {
   home?: string | null;
   /**
    * Effective intents, with defaults filled in.
+   *
+   * @default []
    */
   intents: IntentView[];
   /**
@@ -1456,6 +2433,8 @@ export interface AppView {
   rollouts?: RolloutView[];
   /**
    * Services.
+   *
+   * @default []
    */
   services: ServiceView[];
   /**
@@ -1540,10 +2519,14 @@ export interface EnergyView {
   /**
    * Nodes that run the application but cannot measure its energy. If there are any, the total is a lower
    * bound.
+   *
+   * @default []
    */
   unknownOn: string[];
   /**
    * Energy per measurement source. Empty means unknown, not zero.
+   *
+   * @default []
    */
   used: UsedEnergy[];
 }
@@ -1698,6 +2681,8 @@ export interface RolloutView {
   service: string;
   /**
    * The other clusters, the most urgent first.
+   *
+   * @default []
    */
   sites: SiteView[];
   /**
@@ -1795,6 +2780,8 @@ export interface ScalingLimits {
 export interface DataView {
   /**
    * True if each replica belongs to one cluster (`each: cluster`), and so never starts in another.
+   *
+   * @default false
    */
   pinned: boolean;
   policy: DataPolicy;
@@ -1869,6 +2856,8 @@ export interface ServiceCompliance {
   demanded: string;
   /**
    * The rules that any of them fails.
+   *
+   * @default []
    */
   failedRules: string[];
   /**
@@ -1890,6 +2879,8 @@ export interface Freshness {
   fresh: number;
   /**
    * The first of the others: those that are gone, the stale ones from the oldest on, the unknown ones.
+   *
+   * @default []
    */
   others: SourceFreshness[];
   /**
@@ -1933,6 +2924,8 @@ export interface Portability {
   able: number;
   /**
    * The reasons that bar the others, the most frequent first.
+   *
+   * @default []
    */
   bars: Bar[];
   /**
@@ -2272,6 +3265,8 @@ export interface TrafficView {
   connections: number;
   /**
    * Datagrams that were dropped.
+   *
+   * @default 0
    */
   dropped: number;
   /**
@@ -2317,6 +3312,8 @@ export interface TrafficView {
   receivers: ReceiverView[];
   /**
    * Connections that residency has refused or ended.
+   *
+   * @default 0
    */
   refused: number;
   sent: Bytes;
@@ -2723,6 +3720,8 @@ export interface DecisionView {
   at: WallTime;
   /**
    * The candidates considered, best first.
+   *
+   * @default []
    */
   candidates: Candidate[];
   /**
@@ -2739,6 +3738,8 @@ export interface DecisionView {
   counts?: CandidateCounts | null;
   /**
    * Filters that rejected at least one candidate.
+   *
+   * @default []
    */
   filters: FilterCount[];
   /**
@@ -2759,6 +3760,8 @@ export interface DecisionView {
   index: number;
   /**
    * Views used.
+   *
+   * @default []
    */
   inputs: InputAge[];
   /**
@@ -2965,6 +3968,8 @@ export interface CandidateCounts {
 export interface FilterCount {
   /**
    * Names of some of the rejected candidates.
+   *
+   * @default []
    */
   candidates: string[];
   /**
@@ -3225,6 +4230,8 @@ export interface Vertex {
   node?: string | null;
   /**
    * The regions that its data must not leave; of a place, the region of its cluster.
+   *
+   * @default []
    */
   regions: string[];
   /**
@@ -3276,9 +4283,7 @@ export interface RevisionView {
   /**
    * The manifest as it was applied.
    */
-  manifest: {
-    [k: string]: unknown;
-  };
+  manifest: unknown;
   /**
    * The automatic rollback that has made this version, if one has.
    */
@@ -3464,6 +4469,8 @@ export interface ModelView {
   /**
    * Loss of the model and of each baseline. A gate measures it on past forecasts, a learner on held-out
    * windows.
+   *
+   * @default []
    */
   losses: LossView[];
   /**
@@ -3564,6 +4571,8 @@ export interface ModelCard {
   federation?: ModelRounds | null;
   /**
    * Loss of the model and of each baseline on the maker's newest examples.
+   *
+   * @default []
    */
   losses: LossView[];
   /**
@@ -3726,6 +4735,8 @@ export interface NodeView {
   compliance?: ComplianceView | null;
   /**
    * Conditions.
+   *
+   * @default []
    */
   conditions: Condition[];
   /**
@@ -3743,6 +4754,8 @@ export interface NodeView {
   incarnation?: string | null;
   /**
    * Labels.
+   *
+   * @default {}
    */
   labels: {
     [k: string]: string;
@@ -3780,6 +4793,8 @@ export interface ComplianceView {
   declared?: string | null;
   /**
    * The rules that it fails.
+   *
+   * @default []
    */
   failed: FailedRule[];
   /**
@@ -3788,6 +4803,8 @@ export interface ComplianceView {
   level?: string | null;
   /**
    * Names of the rules that it meets.
+   *
+   * @default []
    */
   passed: string[];
 }
@@ -4172,6 +5189,8 @@ export interface ReplicaView {
   mandate?: number | null;
   /**
    * Details about the phase.
+   *
+   * @default ""
    */
   message: string;
   /**
@@ -4403,10 +5422,14 @@ export interface SignInRule {
   grants: Grant[];
   /**
    * The claim that lists their groups.
+   *
+   * @default "groups"
    */
   groupsClaim: string;
   /**
    * Lifetime of the token that a person gets.
+   *
+   * @default 8
    */
   hours: number;
   /**
@@ -4415,10 +5438,14 @@ export interface SignInRule {
   issuer: string;
   /**
    * The claim that names a person.
+   *
+   * @default "email"
    */
   nameClaim: string;
   /**
    * The scopes that `codeco login` asks for besides `openid`.
+   *
+   * @default ["email"]
    */
   scopes: string[];
   /**
@@ -4510,6 +5537,8 @@ export interface RunView {
   namespace: string;
   /**
    * Its node, as `CLUSTER/NODE`.
+   *
+   * @default ""
    */
   node: string;
   /**
@@ -4987,6 +6016,8 @@ export interface SourceView {
   ageMs: number;
   /**
    * Its properties, such as `vendor`.
+   *
+   * @default {}
    */
   attributes: {
     [k: string]: string;
@@ -5029,6 +6060,8 @@ export interface SourceView {
   node?: string | null;
   /**
    * The nodes that can use it.
+   *
+   * @default []
    */
   nodes: string[];
   /**
@@ -5043,6 +6076,8 @@ export interface SourceView {
   state: SourceStatus;
   /**
    * The copies that are bound to it. A confined token gets those of its namespaces.
+   *
+   * @default []
    */
   usedBy: SourceUser[];
 }
@@ -5218,6 +6253,8 @@ export interface FleetCounts {
   appsChanging: number;
   /**
    * Applications that are `Failed`.
+   *
+   * @default 0
    */
   appsFailed: number;
   /**

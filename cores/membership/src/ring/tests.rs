@@ -497,7 +497,7 @@ fn membership_keeps_only_neighbour_edges_active_when_idle() {
 /// Returns a random input, if any, for one 50 ms step in a mostly idle cluster.
 fn random_input(rng: &mut fastrand::Rng, ring: &Ring, others: u128) -> Option<MembershipInput> {
     let (from, subject) = (MemberId(rng.u128(2..=others)), MemberId(rng.u128(2..=others)));
-    let life_of = |id| ring.members.find(id).map(|index| ring.members.life(index)).unwrap_or_default();
+    let life_of = |id| ring.members.find(id).map_or_default(|index| ring.members.life(index));
     Some(match rng.u32(..6_000) {
         0 => MembershipInput::Disconnected { member: from, reason: DisconnectReason::Lost },
         1 => MembershipInput::Disconnected { member: from, reason: DisconnectReason::Unneeded },

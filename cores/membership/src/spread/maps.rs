@@ -20,7 +20,7 @@ impl PeerVersions {
     /// Returns the version of the map of `owner`; the lowest if the peer has none.
     #[must_use]
     pub fn of(&self, owner: MemberId) -> MapVersion {
-        self.position(owner).map(|index| self.0[index].1).unwrap_or_default()
+        self.position(owner).map_or_default(|index| self.0[index].1)
     }
 
     /// Returns the number of maps.

@@ -409,7 +409,7 @@ impl Views {
         {
             return Err(StateError::TooMuch { member, what: "facts in one delta" });
         }
-        let local = existing.map(View::map_version).unwrap_or_default();
+        let local = existing.map_or_default(View::map_version);
         if delta.life < local.life {
             return Err(StateError::Old { member });
         }

@@ -123,8 +123,7 @@ fn state_forwarded_with_signatures_verifies_and_converges() {
                 own.remove(&name);
             }
             let receiver = rng.usize(..2);
-            let version =
-                views[receiver].get(MemberId(1)).map(|v| v.map_version().version).unwrap_or_default();
+            let version = views[receiver].get(MemberId(1)).map_or_default(|v| v.map_version().version);
             let from = version.saturating_sub(rng.u64(..3));
             // The delta comes from the owner, or is forwarded from one of the two views.
             let sealed = match rng.usize(..3) {
@@ -141,7 +140,7 @@ fn state_forwarded_with_signatures_verifies_and_converges() {
         }
         for views in &mut views {
             loop {
-                let version = views.get(MemberId(1)).map(|v| v.map_version().version).unwrap_or_default();
+                let version = views.get(MemberId(1)).map_or_default(|v| v.map_version().version);
                 if version == own.version() {
                     break;
                 }
@@ -275,8 +274,7 @@ fn state_forwarded_in_any_order_converges() {
                 own.remove(&key);
             }
             let receiver = rng.usize(..3);
-            let version =
-                views[receiver].get(MemberId(1)).map(|v| v.map_version().version).unwrap_or_default();
+            let version = views[receiver].get(MemberId(1)).map_or_default(|v| v.map_version().version);
             let from = version.saturating_sub(rng.u64(..3));
             let source = rng.usize(..4);
             // Sources 0 to 2 are the receivers' views, and 3 is the owner.
@@ -291,7 +289,7 @@ fn state_forwarded_in_any_order_converges() {
             let _ = views[receiver].apply(BootTime(1), &owner(), delta);
         }
         for view in &mut views {
-            let version = view.get(MemberId(1)).map(|v| v.map_version().version).unwrap_or_default();
+            let version = view.get(MemberId(1)).map_or_default(|v| v.map_version().version);
             catch_up(&own, view, version);
         }
         let facts = |views: &Views| {

@@ -366,7 +366,7 @@ impl Home {
         let ends_with_drain = own_node.is_some()
             && current_mandate.is_some()
             && matches!(reasons[..], [(_, FilterReason::Cordoned)]);
-        let requests = app.service(&key.0).map(|it| app.requests_of(it, key.1).clone()).unwrap_or_default();
+        let requests = app.service(&key.0).map_or_default(|it| app.requests_of(it, key.1).clone());
         let is_spare = app.is_idle_spare(&key.0, key.1);
         let growth =
             (chosen.is_none() && !is_spare).then(|| self.next_growth(now, app, &demand, bidding)).flatten();

@@ -198,7 +198,7 @@ impl App {
     pub fn data_warnings(&self, next: &AppSpec) -> Vec<String> {
         let sources = |spec: &AppSpec, name: &ServiceName| {
             let service = spec.services.iter().find(|service| service.name == *name);
-            service.map(|service| Source::mounted_by(&service.spec)).unwrap_or_default()
+            service.map_or_default(|service| Source::mounted_by(&service.spec))
         };
         let mut warnings = Vec::new();
         for owner in self.spec.services.iter().filter(|service| service.spec.local_data().is_some()) {

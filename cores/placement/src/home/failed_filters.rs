@@ -116,7 +116,7 @@ impl Home {
         rejected
             .map(|(position, candidate)| {
                 let facts = self.cluster_named(candidate);
-                (position, facts.map(|facts| self.bars(app, key, service, facts)).unwrap_or_default())
+                (position, facts.map_or_default(|facts| self.bars(app, key, service, facts)))
             })
             .collect()
     }

@@ -398,7 +398,7 @@ impl Home {
             None => "it moves as soon as another cluster can take it",
         };
         let refusals = entry.waiting.as_ref().filter(|_| loss.stay.is_none());
-        let refusals = refusals.map(|unplaced| format!(": {}", unplaced.message)).unwrap_or_default();
+        let refusals = refusals.map_or_default(|unplaced| format!(": {}", unplaced.message));
         Some(format!("{}; {why}{refusals}", self.describe_lost_source(app, key, now)?))
     }
 }

@@ -137,7 +137,7 @@ impl Home {
         let outdated: BTreeSet<MemberId> =
             gone.chain(apps.iter().map(|(member, ..)| member)).copied().collect();
         for member in &outdated {
-            for app in listed.remove(member).map(|(_, apps)| apps).unwrap_or_default() {
+            for app in listed.remove(member).map_or_default(|(_, apps)| apps) {
                 let Some(holders) = overview.holders.get_mut(&app) else { continue };
                 holders.retain(|(holder, _)| holder != member);
                 if holders.is_empty() {

@@ -234,7 +234,7 @@ impl Home {
     fn build_plan(&self, now: BootTime, planning: PendingPlan) -> Plan {
         let PendingPlan { before, mut app, mut bidding, .. } = planning;
         let uid = app.spec.context.uid;
-        let data_warnings = before.as_ref().map(|before| before.data_warnings(&app.spec)).unwrap_or_default();
+        let data_warnings = before.as_ref().map_or_default(|before| before.data_warnings(&app.spec));
         let mut plan = Plan {
             generation: app.generation,
             replicas: Vec::new(),

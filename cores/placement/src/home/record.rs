@@ -550,7 +550,7 @@ impl Home {
     /// Returns the records that describe one application; empty if it is unknown.
     #[must_use]
     pub fn records_of(&self, uid: AppUid) -> Vec<HomeRecord> {
-        self.apps.get(&uid).map(|app| app.records(uid)).unwrap_or_default()
+        self.apps.get(&uid).map_or_default(|app| app.records(uid))
     }
 
     /// Rebuilds another home's application from its records and the reported state of its copies. Returns

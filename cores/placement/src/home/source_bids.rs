@@ -151,7 +151,7 @@ impl Home {
         let assumed = Delay { one_way: DELAY_REFERENCE, estimated: true };
         let delays = having.iter().map(|name| (self.delay_between(facts, name).unwrap_or(assumed), name));
         let nearest = delays.min_by_key(|(delay, _)| delay.one_way);
-        let place = nearest.map(|(_, name)| format!(" in {name}")).unwrap_or_default();
+        let place = nearest.map_or_default(|(_, name)| format!(" in {name}"));
         Partner {
             delay: nearest.map(|(delay, _)| delay),
             limit: None,

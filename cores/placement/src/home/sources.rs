@@ -85,7 +85,7 @@ impl App {
 
     /// Returns the needs of a replica, the first narrowed to its own source if it has one.
     pub(super) fn needs_of(&self, key: &(ServiceName, u32)) -> Vec<Need> {
-        let mut needs = self.service(&key.0).map(|service| service.spec.needs()).unwrap_or_default();
+        let mut needs = self.service(&key.0).map_or_default(|service| service.spec.needs());
         if let Some((first, tie)) = needs.first_mut().zip(self.source_of(key)) {
             first.id = Some(tie.id.clone());
         }

@@ -88,7 +88,7 @@ impl App {
     fn present_track(&self, version: &mut Version<'_>, cluster: &str) -> Track {
         let service = version.service;
         let noted = self.overrides.get(&service.name).and_then(|overrides| overrides.track(cluster));
-        let labels = noted.map(|track| track.labels.clone()).unwrap_or_default();
+        let labels = noted.map_or_default(|track| track.labels.clone());
         // A channel may have changed within the generation, so the noted hash is not used.
         let hash = version.hash_in(cluster, &labels);
         let restored = self.restored_generations(service).iter();
@@ -172,7 +172,7 @@ impl Home {
                 .map(|(app, version)| (app.present_track(version, cluster), version.service.spec.generation));
             // A cluster that is not in sight keeps the labels that it was last seen with.
             let labels = known.get(cluster).copied().or(before.as_ref().map(|(track, _)| &track.labels));
-            let labels = labels.map(|labels| selecting_labels(&next.entries, labels)).unwrap_or_default();
+            let labels = labels.map_or_default(|labels| selecting_labels(&next.entries, labels));
             let hash = next.hash_in(cluster, &labels);
             let mut track = Track { labels, since: generation, hash, ..Track::default() };
             let Some((before, last)) = before else { return track };

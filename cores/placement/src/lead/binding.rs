@@ -65,7 +65,7 @@ impl NodeRequest<'_> {
 /// Returns the needs of a replica in a bid request.
 pub(super) fn needs_in_bid(needed: &NeededSources, replica: &ReplicaId) -> Vec<Need> {
     let of_service = needed.by_service.get(replica.service.as_str());
-    let mut needs = of_service.map(|needs| needs.list.clone()).unwrap_or_default();
+    let mut needs = of_service.map_or_default(|needs| needs.list.clone());
     if let Some(first) = needs.first_mut()
         && let Some(id) = needed.pins.get(&format!("{}/{}", replica.service, replica.index))
     {

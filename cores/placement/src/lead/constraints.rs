@@ -343,10 +343,7 @@ impl Lead {
         };
         let mut occupants = Occupants {
             newcomer: loads.as_ref().map(|_| self.newcomer(request)),
-            tentative_loads: loads
-                .as_ref()
-                .map(|loads| self.tentative_loads(request, loads))
-                .unwrap_or_default(),
+            tentative_loads: loads.as_ref().map_or_default(|loads| self.tentative_loads(request, loads)),
             loads,
             by_node,
             copies: BTreeMap::new(),

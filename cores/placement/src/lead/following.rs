@@ -333,7 +333,7 @@ impl Lead {
             reason: loss.verdict.about(&loss.source.class, &loss.source.id, &from),
             from,
             to: self.name_of(plan.node),
-            next_id: next.map(|next| next.id.clone()).unwrap_or_default(),
+            next_id: next.map_or_default(|next| next.id.clone()),
             lost: loss.source,
         };
         out.push(LeadOutput::Note(LeadNote::FollowsSource(replica.clone(), moved)));

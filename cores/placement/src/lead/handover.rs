@@ -197,6 +197,6 @@ impl Lead {
             (None, Some(reason)) => ControlMessage::Declined { term, epoch, mandate, replica, reason },
             (None, None) => ControlMessage::Returned { term, epoch, mandate, replica },
         };
-        message.with_fields(run_progress.as_ref().map(Extensions::of).unwrap_or_default())
+        message.with_fields(run_progress.as_ref().map_or_default(Extensions::of))
     }
 }

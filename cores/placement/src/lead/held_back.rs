@@ -19,7 +19,7 @@ impl Lead {
     /// Returns `true` if this lead would still give `order` now.
     #[must_use]
     pub fn is_order_current(&self, now: BootTime, order: &ControlMessage) -> bool {
-        let stage = |replica: &ReplicaId| self.mandates.get(replica).map(|m| m.stage).unwrap_or_default();
+        let stage = |replica: &ReplicaId| self.mandates.get(replica).map_or_default(|m| m.stage);
         match order {
             ControlMessage::Reserve { replica, token, .. } => {
                 matches!(stage(replica), Stage::Reserving(p) if p.token == *token)

@@ -120,6 +120,6 @@ impl Lead {
     }
 
     fn stage(&self, replica: &ReplicaId) -> Stage {
-        self.mandates.get(replica).map(|mandate| mandate.stage).unwrap_or_default()
+        self.mandates.get(replica).map_or_default(|mandate| mandate.stage)
     }
 }

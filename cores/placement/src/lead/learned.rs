@@ -44,7 +44,7 @@ impl UsageTerms {
 
     pub(super) fn in_bid(usage: &BidUsage, replica: &ReplicaId) -> Self {
         let of_service = |it: &ServiceUsage| Self { admission: it.admission(), program: Some(it.program()) };
-        usage.by_service.get(replica.service.as_str()).map(of_service).unwrap_or_default()
+        usage.by_service.get(replica.service.as_str()).map_or_default(of_service)
     }
 
     pub(super) fn doubts(self, week: &Week) -> bool {

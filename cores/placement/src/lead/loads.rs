@@ -123,7 +123,7 @@ impl Lead {
         }
         // The margin for doubt is taken only where it is free, or no rollout could pass a full node.
         let promise = newcomer.promise_max.min_each(Use::of(free)).max_each(newcomer.promise);
-        let capacity = member.facts.as_ref().map(|facts| facts.capacity.cpu).unwrap_or_default();
+        let capacity = member.facts.as_ref().map_or_default(|facts| facts.capacity.cpu);
         let fits_by_requests = before.trimmed.saturating_add(requested.cpu) <= free.cpu;
         // A replica with data has no other node, and its promise protects the neighbours.
         let has_no_choice = occupants.tied_to.is_some();

@@ -41,7 +41,7 @@ struct Growth {
 impl Outgrown {
     /// Returns the least that a replica is known to need now; zero for most.
     pub(super) fn needs_of(&self, replica: &ReplicaId) -> Use {
-        self.0.get(replica).map(|growth| growth.needs).unwrap_or_default()
+        self.0.get(replica).map_or_default(|growth| growth.needs)
     }
 
     pub(super) fn is_settled(&self) -> bool {

@@ -208,7 +208,7 @@ impl Lead {
         } else {
             FailedFilters::new()
         };
-        let sources = chosen.as_ref().map(|(node, _)| binder.bind(*node)).unwrap_or_default();
+        let sources = chosen.as_ref().map_or_default(|(node, _)| binder.bind(*node));
         drop(occupants);
         let Some((node, name)) = chosen else {
             self.cannot_place(now, replica, ranking, usage, failed_filters, out);
@@ -277,13 +277,13 @@ impl Lead {
             replica: replica.clone(),
             namespace: mandate.map_or_else(default_namespace, |m| m.context.namespace.clone()),
             app: mandate.map_or_else(default_app, |m| m.context.name.clone()),
-            profile: mandate.map(|m| m.context.profile).unwrap_or_default(),
-            resources: mandate.map(|m| m.spec.resources.clone()).unwrap_or_default(),
+            profile: mandate.map_or_default(|m| m.context.profile),
+            resources: mandate.map_or_default(|m| m.spec.resources.clone()),
             ranking,
             chosen,
-            cause: mandate.map(|m| self.describe_cause(replica, m)).unwrap_or_default(),
+            cause: mandate.map_or_default(|m| self.describe_cause(replica, m)),
             token,
-            intents: mandate.map(|m| describe_intents(&m.context, &m.rules)).unwrap_or_default(),
+            intents: mandate.map_or_default(|m| describe_intents(&m.context, &m.rules)),
             usage: Vec::new(),
             failed_filters: FailedFilters::new(),
             round: None,
@@ -366,8 +366,8 @@ impl Lead {
             name: member.name.to_string(),
             id: node,
             // The score uses only the CPU and memory capacity.
-            capacity: facts.map(|f| Resources::new(f.capacity.cpu, f.capacity.memory)).unwrap_or_default(),
-            labels: facts.map(|f| selected_labels(request, f)).unwrap_or_default(),
+            capacity: facts.map_or_default(|f| Resources::new(f.capacity.cpu, f.capacity.memory)),
+            labels: facts.map_or_default(|f| selected_labels(request, f)),
             power: facts.and_then(|f| f.power),
             copies: occupants.copies_on(node),
             partners: ends.map(|end| end.partner_from(node, member)).collect(),

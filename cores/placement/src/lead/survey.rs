@@ -237,7 +237,7 @@ impl Lead {
         self.all_copies().for_each(|occupant| placed.entry(occupant.node).or_default().push(occupant));
         for (node, index) in nodes {
             let Some(member) = self.members.get(node) else { continue };
-            let occupants = placed.get(node).map(Vec::as_slice).unwrap_or_default();
+            let occupants = placed.get(node).map_or_default(Vec::as_slice);
             survey.nodes[*index].free = self.free_of(member, occupants.iter());
         }
     }

@@ -249,7 +249,7 @@ impl Harness {
     }
 
     fn stage(&self) -> Stage {
-        self.lead.mandates().next().map(|(_, m)| m.stage).unwrap_or_default()
+        self.lead.mandates().next().map_or_default(|(_, m)| m.stage)
     }
 }
 

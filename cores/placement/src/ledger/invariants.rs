@@ -133,7 +133,7 @@ impl Ledger {
     }
 
     fn slot(&self, replica: &ReplicaId) -> Slot {
-        self.entries.get(replica).map(|entry| entry.slot).unwrap_or_default()
+        self.entries.get(replica).map_or_default(|entry| entry.slot)
     }
 
     /// Returns the phase of `token`, if it is held.

@@ -443,7 +443,7 @@ impl Ledger {
         let (term_seen, incarnation, held) = (self.term, self.incarnation, self.held_briefs());
         let facts = self.facts_to_send(now, nonce);
         let order = self.next_report_order();
-        let fields = facts.as_ref().map(|_| self.promise_fields(&held)).unwrap_or_default();
+        let fields = facts.as_ref().map_or_default(|_| self.promise_fields(&held));
         let message = ControlMessage::LeaseRequest { nonce, term_seen, incarnation, facts, held, order };
         out.push(LedgerOutput::Send { to: lead, message: message.with_fields(fields) });
         self.send_checkpoints(lead, None, out);

@@ -214,8 +214,7 @@ impl Ledger {
         let before = self.entries.of_copy(&replica, token).cloned().unwrap_or_default();
         let as_replica = |resources: &Resources| resources.as_replica_of(&self.capacity);
         // A newer attempt takes over the replica's old reservation, so that counts as free.
-        let replaced_reservation =
-            before.slot.held.map(|_| as_replica(&before.resources)).unwrap_or_default();
+        let replaced_reservation = before.slot.held.map_or_default(|_| as_replica(&before.resources));
         let shortage = as_replica(&resources).shortage_in(&self.free().plus(&replaced_reservation));
         let is_cordoned = self.maintenance != Maintenance::Open;
         // The slot may raise this copy of the term; `raise_term` then adopts and journals it.

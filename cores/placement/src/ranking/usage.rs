@@ -63,7 +63,7 @@ impl Expected {
     /// Returns the mean of the hourly peaks.
     #[must_use]
     pub fn mean(&self) -> Use {
-        self.week().map(Week::mean).unwrap_or_default().max_each(self.floor)
+        self.week().map_or_default(Week::mean).max_each(self.floor)
     }
 
     /// Returns the highest use in the given hours of the week.

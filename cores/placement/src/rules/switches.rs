@@ -164,10 +164,7 @@ thread_local! {
 impl Rule {
     pub(crate) fn is_enabled(self) -> bool {
         #[cfg(debug_assertions)]
-        if DISABLED.with_borrow(|rules| rules.contains(&self)) {
-            return false;
-        }
-        true
+        !DISABLED.with_borrow(|rules| rules.contains(&self))
     }
 
     /// Runs a closure with this rule disabled on the current thread. Calls nest, for a fault that two rules prevent.

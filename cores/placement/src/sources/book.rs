@@ -126,7 +126,7 @@ impl SourceBook {
             for (scope, history) in &mut book.histories {
                 history.remember(now, earlier_history(class, *scope), Micros(report.settle_us));
             }
-            book.brake = self.classes.get(class).map(|earlier| earlier.brake.clone()).unwrap_or_default();
+            book.brake = self.classes.get(class).map_or_default(|earlier| earlier.brake.clone());
             book.brake.update(now, &book.histories, Micros(report.stale_after_us));
         }
         self.classes = classes;

@@ -162,7 +162,7 @@ impl Round {
 fn inherited_annotations(addon: &Addon, name: &str) -> BTreeMap<String, String> {
     let cluster =
         addon.watches.clusters.all().into_iter().find(|it| it.metadata.name.as_deref() == Some(name));
-    let mut annotations = cluster.map(|cluster| cluster.annotations().clone()).unwrap_or_default();
+    let mut annotations = cluster.map_or_default(|cluster| cluster.annotations().clone());
     annotations.retain(|key, _| key.starts_with(record::GROUP));
     annotations
 }

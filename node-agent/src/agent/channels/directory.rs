@@ -226,7 +226,7 @@ impl Directory {
     fn group_of(&self, callers: Vec<Caller>, channels: &Channels) -> Group {
         let first = &callers[0];
         let earlier = self.groups.iter().find(|group| group.first().is_grouped_with(first));
-        let routes = earlier.map(|group| Arc::clone(&group.routes)).unwrap_or_default();
+        let routes = earlier.map_or_default(|group| Arc::clone(&group.routes));
         routes
             .lock()
             .retain(|_, route| callers.iter().any(|it| it.key == route.from && it.bound == route.bound));

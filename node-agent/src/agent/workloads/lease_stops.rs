@@ -31,8 +31,8 @@ impl LeaseStops {
             1 => "once".to_owned(),
             count => format!("{count} times"),
         };
-        let problem = problem.map(|text| format!("{text}; ")).unwrap_or_default();
-        let last = self.last_at.map(|at| format!(", last at {}", rfc3339(at))).unwrap_or_default();
+        let problem = problem.map_or_default(|text| format!("{text}; "));
+        let last = self.last_at.map_or_default(|at| format!(", last at {}", rfc3339(at)));
         Some(format!("{problem}stopped {times} because its node's lease was not renewed in time{last}"))
     }
 }

@@ -86,10 +86,7 @@ impl ContainerGroup {
     pub(in crate::guard) fn path_for_runc(&self) -> PathBuf {
         let home = self.outside.home();
         let first = self.group.folders.iter().zip(&home.folders).next();
-        first
-            .and_then(|((_, own), (_, home))| own.strip_prefix(home).ok())
-            .map(Path::to_owned)
-            .unwrap_or_default()
+        first.and_then(|((_, own), (_, home))| own.strip_prefix(home).ok()).map_or_default(Path::to_owned)
     }
 
     pub(in crate::guard) fn version(&self) -> Version {

@@ -490,7 +490,7 @@ impl Replica {
     }
 
     fn name(&self, index: usize) -> String {
-        self.containers.get(index).map(|container| container.name.clone()).unwrap_or_default()
+        self.containers.get(index).map_or_default(|container| container.name.clone())
     }
 
     fn event(&self, kind: RuntimeEventKind) -> Action {

@@ -107,7 +107,7 @@ async fn send(
     let resize = |size: TerminalSize| {
         message(RESIZE, json!({"Width": size.columns, "Height": size.rows}).to_string().as_bytes())
     };
-    let mut frame = terminal.map(resize).unwrap_or_default();
+    let mut frame = terminal.map_or_default(resize);
     loop {
         writer.write_all(&frame).await?;
         writer.flush().await?;

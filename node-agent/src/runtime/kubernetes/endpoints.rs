@@ -30,7 +30,7 @@ impl KubernetesRuntime {
             Some(namespace) => Api::namespaced(self.client(), namespace.as_str()),
             None => Api::all(self.client()),
         };
-        let of_app = app.map(|app| format!(",{APP}={app}")).unwrap_or_default();
+        let of_app = app.map_or_default(|app| format!(",{APP}={app}"));
         // Every node asks, so the API server may answer from its cache.
         let params = ListParams::default().labels(&format!("{MANAGED_BY}={MANAGER}{of_app}")).match_any();
         let listed = tokio::time::timeout(DEADLINE, call(api.list(&params))).await;

@@ -153,7 +153,7 @@ impl GuardedReplicas {
 
 /// Returns the pod name that [`guard_workload`] has stored in the workload.
 pub(super) fn guarded_pod_name(guarded: &Workload) -> String {
-    guarded.spec.containers.first().map(|container| container.name.clone()).unwrap_or_default()
+    guarded.spec.containers.first().map_or_default(|container| container.name.clone())
 }
 
 impl State {

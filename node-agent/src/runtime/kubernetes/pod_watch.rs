@@ -295,12 +295,12 @@ impl Shared {
     pub(super) fn on_node_changed(&self, node_object: Option<&Node>) {
         {
             let mut state = self.state();
-            state.node = node_object.map(read::node).unwrap_or_default();
+            state.node = node_object.map_or_default(read::node);
             state.node_address = node_object.and_then(node::address_of);
             state.has_sleep_hooks = node_object.is_some_and(super::ways::has_sleep_hooks);
             state.addresses = node_object.map(node::addresses_of);
             state.kubelet_address = node_object.and_then(node::kubelet_of);
-            state.capacity = node_object.map(node::capacity_of).unwrap_or_default();
+            state.capacity = node_object.map_or_default(node::capacity_of);
             state.taints = node_object.map_or_else(node::deleted_node_taints, node::taints_of);
         }
         // A deleted Node keeps its labels, because its taint already decides on its replicas.
@@ -315,7 +315,7 @@ impl Shared {
     /// Publishes the node's addresses, once the runtime knows its member.
     pub(super) fn publish_addresses(&self) {
         let Some(member) = self.member.get() else { return };
-        let fields = self.state().addresses.as_ref().map(Extensions::of).unwrap_or_default();
+        let fields = self.state().addresses.as_ref().map_or_default(Extensions::of);
         member.shared_state.publish(|facts| {
             facts.set_fields(&FactKey::Host, fields);
         });
@@ -450,7 +450,7 @@ impl Shared {
         phase: &ReplicaPhase,
         has_restarted: bool,
     ) {
-        let container = || workload.spec.containers.first().map(|c| c.name.clone()).unwrap_or_default();
+        let container = || workload.spec.containers.first().map_or_default(|c| c.name.clone());
         let emit = |kind| self.emit(&workload.replica, workload.token, kind);
         if has_restarted {
             emit(RuntimeEventKind::Restarting { container: container(), delay: Micros(0) });

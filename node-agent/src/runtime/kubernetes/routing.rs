@@ -108,8 +108,7 @@ pub(super) fn decide(
             continue;
         };
         let created = workloads.values().map(|desired| desired.state.created).min().unwrap_or_default();
-        let state_of =
-            |workload: &ServiceName| workloads.get(workload).map(|it| it.state).unwrap_or_default();
+        let state_of = |workload: &ServiceName| workloads.get(workload).map_or_default(|it| it.state);
         for service in &catalog.services {
             if !workloads.keys().any(|caller| catalog.is_visible(service, caller)) {
                 continue;

@@ -139,7 +139,7 @@ fn parse(text: &str) -> Result<(IdedExpr, SourceInfo), ParseErrors> {
 
 /// Returns an error of the parser without its list of all tokens of the grammar.
 fn problem_of(error: &ParseError) -> String {
-    let cause = error.source.as_ref().map(|source| format!("{source:?}")).unwrap_or_default();
+    let cause = error.source.as_ref().map_or_default(|source| format!("{source:?}"));
     if [&error.msg, &cause].iter().any(|text| text.contains("Recursion limit")) {
         return format!("the expression is nested more than {NESTING_MAX} deep");
     }

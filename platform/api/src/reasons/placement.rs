@@ -48,10 +48,8 @@ impl Choices {
         };
         PlacementView {
             sentence: self.sentence(),
-            cluster_funnel: of_clusters.map(stages).unwrap_or_default(),
-            node_funnel: of_nodes
-                .map(|it| funnel(&[("nodes", it.known), ("fit", it.fit)]))
-                .unwrap_or_default(),
+            cluster_funnel: of_clusters.map_or_default(stages),
+            node_funnel: of_nodes.map_or_default(|it| funnel(&[("nodes", it.known), ("fit", it.fit)])),
             refusals,
             steps: self.steps(),
             warnings,
@@ -73,7 +71,7 @@ impl Choices {
     fn sentence(&self) -> String {
         let replica = &self.replica;
         let name = self.name();
-        let in_cluster = replica.cluster.as_ref().map(|cluster| format!(" in {cluster}")).unwrap_or_default();
+        let in_cluster = replica.cluster.as_ref().map_or_default(|cluster| format!(" in {cluster}"));
         if let (ReplicaPhase::Lost, Some(cluster), Some(node)) =
             (replica.phase, &replica.cluster, &replica.node)
         {
@@ -88,10 +86,7 @@ impl Choices {
             let searched = self.node.as_ref().or(self.cluster.as_ref().filter(|it| it.chosen.is_none()));
             let reason = Some(&replica.message).filter(|message| !message.is_empty());
             let reason = reason.or(searched.map(|decision| &decision.reason));
-            return format!(
-                "{name} waits{in_cluster}{}",
-                reason.map(|it| format!(": {it}")).unwrap_or_default()
-            );
+            return format!("{name} waits{in_cluster}{}", reason.map_or_default(|it| format!(": {it}")));
         }
         if replica.is_scheduled() {
             return format!("{name} waits{in_cluster} for its next run");

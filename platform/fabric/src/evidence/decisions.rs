@@ -132,7 +132,7 @@ fn candidate_view(decision: &Decision, position: usize) -> Candidate {
         parts,
         filtered_by: first.map(ToString::to_string),
         bid: (decision.level == Level::Cluster).then(|| bid_of(candidate, absence)).flatten(),
-        failed_filters: further.map(|all| filter_texts(first.into_iter().chain(all))).unwrap_or_default(),
+        failed_filters: further.map_or_default(|all| filter_texts(first.into_iter().chain(all))),
         standing: first.map(|first| match absence {
             Some(Absence::NotAsked) => Standing::NotAsked,
             Some(Absence::Unreachable | Absence::Late) => Standing::Silent,

@@ -64,7 +64,7 @@ pub enum DownloadError {
     #[error("it is larger than {} MiB", .0 >> 20)]
     TooLarge(u64),
     /// The file has another checksum, which a confined author is not told.
-    #[error("the server's file has another sha256{}", .0.map(|found| format!(", {found}")).unwrap_or_default())]
+    #[error("the server's file has another sha256{}", .0.map_or_default(|found| format!(", {found}")))]
     Checksum(Option<Digest>),
     /// The target or the observer has refused.
     #[error("the node cannot store it: {0}")]

@@ -200,7 +200,7 @@ mod tests {
     }
 
     fn words(symptoms: &Symptoms<'_>) -> String {
-        symptoms.finding(NOW).map(|finding| finding.to_string()).unwrap_or_default()
+        symptoms.finding(NOW).map_or_default(|finding| finding.to_string())
     }
 
     #[test]

@@ -178,14 +178,14 @@ impl SharedState {
     /// Returns the `count` nearest clusters among those of which this member has an address.
     #[must_use]
     pub fn hinted_clusters(&self, count: usize) -> Vec<ClusterName> {
-        let hints = self.addresses().sites.as_ref().map(|sites| sites.hints(count)).unwrap_or_default();
+        let hints = self.addresses().sites.as_ref().map_or_default(|sites| sites.hints(count));
         hints.iter().filter_map(|hint| hint.identity.cluster().cloned()).collect()
     }
 
     /// Returns the members of the nearest clusters that can be dialled directly, to be saved for the next start.
     #[must_use]
     pub fn nearest_site_members(&self) -> Vec<Hint> {
-        let members = self.addresses().sites.as_ref().map(Sites::nearest_members).unwrap_or_default();
+        let members = self.addresses().sites.as_ref().map_or_default(Sites::nearest_members);
         members.into_iter().filter(|hint| !is_relayed(hint.address)).collect()
     }
 

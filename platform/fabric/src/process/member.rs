@@ -239,10 +239,7 @@ impl Member {
                 config.advertise.map(|address| AdvertisedAddress { address: address.to_string() });
             member.shared_state.publish(|facts| {
                 facts.set(&FactKey::Dialable, Fact::Dialable(false));
-                facts.set_fields(
-                    &FactKey::Dialable,
-                    advertised.as_ref().map(Extensions::of).unwrap_or_default(),
-                );
+                facts.set_fields(&FactKey::Dialable, advertised.as_ref().map_or_default(Extensions::of));
             });
         }
         member.shared_state.publish_fact(&FactKey::Frugal, Fact::Frugal);

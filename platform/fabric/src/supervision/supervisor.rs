@@ -147,7 +147,6 @@ impl Supervisor {
     ///
     /// # Errors
     /// If ractor refuses to start the actor; nothing runs then.
-    #[must_use]
     pub fn start(root: SupervisorSpec, tree: Tree) -> BoxFuture<'static, Result<SupervisorHandle, SpawnErr>> {
         async move {
             let above =

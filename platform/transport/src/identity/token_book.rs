@@ -332,7 +332,7 @@ impl TokenBook {
     /// Returns `true` if `member`, recently admitted with this token, founds its cluster's electorate.
     #[must_use]
     pub fn is_founder(&self, id: TokenId, member: MemberId) -> bool {
-        let bearers = self.entries.get(&id).map(|entry| entry.bearers.as_slice()).unwrap_or_default();
+        let bearers = self.entries.get(&id).map_or_default(|entry| entry.bearers.as_slice());
         bearers.iter().any(|bearer| bearer.member == member && bearer.founds)
     }
 

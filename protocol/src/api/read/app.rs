@@ -154,8 +154,7 @@ fn read_service(node: &Node<'_>, names: &mut UniqueNames) -> ServiceSpec {
     }
     let pod_spec = fields.require("podspec", "a pod spec with at least one container").map(|n| read_pod(&n));
     let pod_spec = pod_spec.unwrap_or_default();
-    let channels =
-        fields.get("serviceChannels").map(|n| n.list(CHANNELS_PER_SERVICE_MAX)).unwrap_or_default();
+    let channels = fields.get("serviceChannels").map_or_default(|n| n.list(CHANNELS_PER_SERVICE_MAX));
     let mut channel_names = UniqueNames::default();
     ServiceSpec {
         service_name: service_name.unwrap_or_default(),
@@ -187,7 +186,7 @@ fn read_channel(node: &Node<'_>, names: &mut UniqueNames) -> Channel {
     Channel {
         channel_name,
         service_class: fields.choice("serviceClass"),
-        other_service: other.and_then(|n| n.object()).map(|f| read_other_service(&f)).unwrap_or_default(),
+        other_service: other.and_then(|n| n.object()).map_or_default(|f| read_other_service(&f)),
         advanced_channel_settings: settings.map(|f| read_settings(&f)),
     }
 }

@@ -87,7 +87,7 @@ pub(super) fn read_service_settings(node: &Node<'_>, pod: &PodSpec) -> Option<Se
     let service_type = fields.choice("type");
     let has_node_ports = matches!(service_type, Some(ServiceType::NodePort | ServiceType::LoadBalancer));
     let (mut ports, mut numbers, mut names) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
-    for item in fields.get("ports").map(|list| list.list(SERVICE_PORTS_MAX)).unwrap_or_default() {
+    for item in fields.get("ports").map_or_default(|list| list.list(SERVICE_PORTS_MAX)) {
         let Some(port) = read_port(&item, pod) else { continue };
         let report = |key: &str, found: &str, expected: &str| {
             item.report.add(&item.path.key(key), found, expected, None);

@@ -48,13 +48,7 @@ pub(super) fn read_programs(service: &Fields<'_>) -> Vec<FetchedProgram> {
         }
         Some(program)
     };
-    service
-        .get("programs")
-        .map(|list| list.list(PROGRAMS_MAX))
-        .unwrap_or_default()
-        .iter()
-        .filter_map(read)
-        .collect()
+    service.get("programs").map_or_default(|list| list.list(PROGRAMS_MAX)).iter().filter_map(read).collect()
 }
 
 fn read_program(fields: &Fields<'_>) -> Option<FetchedProgram> {

@@ -258,7 +258,7 @@ impl<'a> Node<'a> {
             return vec![self.clone()];
         }
         let items = self.object().and_then(|fields| fields.require("items", "a list of applications"));
-        items.map(|items| items.list(max_len)).unwrap_or_default()
+        items.map_or_default(|items| items.list(max_len))
     }
 }
 

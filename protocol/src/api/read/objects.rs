@@ -33,12 +33,7 @@ pub(super) fn read_listed(spec: &Fields<'_>) -> Vec<ListedObject> {
         }
         Some(ListedObject::new(&object))
     };
-    spec.get("objects")
-        .map(|list| list.list(OBJECTS_MAX))
-        .unwrap_or_default()
-        .iter()
-        .filter_map(read)
-        .collect()
+    spec.get("objects").map_or_default(|list| list.list(OBJECTS_MAX)).iter().filter_map(read).collect()
 }
 
 pub(super) fn read_contents(spec: &Fields<'_>) -> Option<Vec<PinnedObject>> {
@@ -49,7 +44,7 @@ pub(super) fn read_contents(spec: &Fields<'_>) -> Option<Vec<PinnedObject>> {
         let object = read_name(&fields, &mut seen);
         let digest =
             fields.require("digest", "the digest that the home has written").and_then(|it| read_digest(&it));
-        let secrets = fields.get("pullSecrets").map(|list| list.list(OBJECTS_MAX)).unwrap_or_default();
+        let secrets = fields.get("pullSecrets").map_or_default(|list| list.list(OBJECTS_MAX));
         let secrets: Vec<ObjectName> =
             secrets.iter().filter_map(Node::text).map(|name| ObjectName::secret(&name)).collect();
         let network = fields.get("network").and_then(|node| node.text());

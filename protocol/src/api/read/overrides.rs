@@ -19,7 +19,7 @@ use crate::resources::EXTENDED_MAX;
 type Located<'a> = (Path, &'a Override);
 
 pub(super) fn read_overrides(fields: &Fields<'_>) -> Vec<Override> {
-    let list = fields.get("overrides").map(|node| node.list(OVERRIDES_MAX)).unwrap_or_default();
+    let list = fields.get("overrides").map_or_default(|node| node.list(OVERRIDES_MAX));
     list.iter().map(read_override).collect()
 }
 
@@ -38,13 +38,13 @@ fn read_override(node: &Node<'_>) -> Override {
         _ => {}
     }
     let replicas = fields.get("replicas").and_then(|n| n.integer(0, u64::from(REPLICAS_PER_SERVICE_MAX)));
-    let containers = fields.get("containers").map(|list| list.list(CONTAINERS_MAX)).unwrap_or_default();
+    let containers = fields.get("containers").map_or_default(|list| list.list(CONTAINERS_MAX));
     if containers.is_empty() && fields.get("replicas").is_none() {
         node.report.add(&node.path, "nothing to override", "containers or replicas", None);
     }
     let mut names = UniqueNames::default();
     Override {
-        clusters: fields.get("clusters").map(|list| read_clusters(&list)).unwrap_or_default(),
+        clusters: fields.get("clusters").map_or_default(|list| read_clusters(&list)),
         cluster_selector: read_selector(&fields, "clusterSelector"),
         replicas: replicas.and_then(|count| u32::try_from(count).ok()),
         containers: containers.iter().map(|container| read_container(container, &mut names)).collect(),
@@ -74,7 +74,7 @@ fn read_container(node: &Node<'_>, names: &mut UniqueNames) -> ContainerOverride
         names.check(&fields, "name", name, "container of this override");
     }
     let amounts = fields.get("resources").and_then(|node| node.object());
-    let resources = amounts.as_ref().map(read_resources).unwrap_or_default();
+    let resources = amounts.as_ref().map_or_default(read_resources);
     for key in resources.other.keys() {
         node.report.add(&node.path.key("resources").key(key), "an unknown field", "requests or limits", None);
     }

@@ -40,7 +40,7 @@ pub(crate) fn read_pod(node: &Node<'_>) -> PodSpec {
     report_misspellings(&fields, pod_fields::POD);
     check_user(&fields);
     let grace = fields.get("terminationGracePeriodSeconds").and_then(|n| n.integer(0, GRACE_SECONDS_MAX));
-    let volumes = fields.get("volumes").map(|n| n.list(CONTAINER_ITEMS_MAX)).unwrap_or_default();
+    let volumes = fields.get("volumes").map_or_default(|n| n.list(CONTAINER_ITEMS_MAX));
     PodSpec {
         containers: read_containers(&fields),
         restart_policy: fields.choice("restartPolicy"),
@@ -88,7 +88,7 @@ fn read_container(node: &Node<'_>, names: &mut UniqueNames) -> Container {
     if fields.non_empty("image").is_none() && fields.get("command").is_none() {
         node.report.add(&node.path, "neither image nor command", "at least one of them", None);
     }
-    let ports = fields.get("ports").map(|n| n.list(CONTAINER_ITEMS_MAX)).unwrap_or_default();
+    let ports = fields.get("ports").map_or_default(|n| n.list(CONTAINER_ITEMS_MAX));
     let resources = fields.get("resources").and_then(|n| n.object());
     Container {
         name: name.unwrap_or_default(),
@@ -97,7 +97,7 @@ fn read_container(node: &Node<'_>, names: &mut UniqueNames) -> Container {
         args: read_string_list(&fields, "args"),
         env: read_env(&fields),
         working_dir: fields.non_empty("workingDir").and_then(|n| n.text()),
-        resources: resources.map(|f| read_resources(&f)).unwrap_or_default(),
+        resources: resources.map_or_default(|f| read_resources(&f)),
         ports: ports.iter().map(read_port).collect(),
         other: fields.rest(&CONTAINER),
     }
@@ -132,12 +132,12 @@ fn check_user(fields: &Fields<'_>) {
 }
 
 fn read_string_list(fields: &Fields<'_>, key: &str) -> Vec<String> {
-    let list = fields.get(key).map(|node| node.list(CONTAINER_ITEMS_MAX)).unwrap_or_default();
+    let list = fields.get(key).map_or_default(|node| node.list(CONTAINER_ITEMS_MAX));
     list.iter().filter_map(Node::text).collect()
 }
 
 fn read_env(fields: &Fields<'_>) -> Vec<EnvVar> {
-    let list = fields.get("env").map(|node| node.list(CONTAINER_ITEMS_MAX)).unwrap_or_default();
+    let list = fields.get("env").map_or_default(|node| node.list(CONTAINER_ITEMS_MAX));
     list.iter().filter_map(Node::object).map(|fields| read_variable(&fields)).collect()
 }
 

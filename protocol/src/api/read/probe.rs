@@ -74,7 +74,7 @@ fn read_check(check: &str, fields: &Fields<'_>, container: &Fields<'_>) -> Optio
             host: text("host"),
             port: port()?,
             path: text("path").unwrap_or_default(),
-            headers: fields.get("httpHeaders").map(|node| read_headers(&node)).unwrap_or_default(),
+            headers: fields.get("httpHeaders").map_or_default(|node| read_headers(&node)),
         },
         "tcpSocket" => ProbeAction::Tcp { host: text("host"), port: port()? },
         _ => ProbeAction::Grpc { port: port()?, service: text("service").unwrap_or_default() },

@@ -17,7 +17,7 @@ pub(super) fn read_rollout(node: &Node<'_>) -> Option<Rollout> {
     }
     let max_failures = fields.get("maxFailures").and_then(|node| node.integer(0, u64::from(u32::MAX)));
     Some(Rollout {
-        waves: fields.get("waves").map(|node| read_waves(&node)).unwrap_or_default(),
+        waves: fields.get("waves").map_or_default(|node| read_waves(&node)),
         soak: fields.quantity::<Micros>("soak"),
         progress_deadline: fields.non_empty("progressDeadline").and_then(|n| read_positive_duration(&n)),
         max_failures: max_failures.and_then(|count| u32::try_from(count).ok()),

@@ -91,7 +91,7 @@ fn read_spec(spec: &Fields<'_>, name: &str) -> Option<SourceClass> {
         stale_after: stale_after.unwrap_or(Micros(period.0 * STALE_PERIODS_DEFAULT)),
         settle: span("settle", Micros(0)..=DAY, "a time of at most 24h").unwrap_or(SETTLE_DEFAULT),
         exclusive: spec.get("exclusive").and_then(|node| read_switch(&node)).unwrap_or(false),
-        residency: spec.get("residency").map(|node| read_residency(&node)).unwrap_or_default(),
+        residency: spec.get("residency").map_or_default(|node| read_residency(&node)),
         namespaces: read_namespaces(spec),
         attributes: spec.get("attributes").and_then(|node| read_attributes(&node)).unwrap_or_default(),
         connector: read_connector(spec)?,

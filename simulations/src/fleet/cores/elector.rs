@@ -51,7 +51,7 @@ impl World {
             matches!(input, ElectorInput::Message { message, .. } if matches!(message.plain(), ControlMessage::LeaseRequest { .. }))
         });
         // The state before the step is kept for the checks after it.
-        let waiting = elector.elected_lead().map(BrakeOracle::before_step).unwrap_or_default();
+        let waiting = elector.elected_lead().map_or_default(BrakeOracle::before_step);
         let term_before = elector.elected_lead().map(codeco_placement::lead::Lead::term);
         let was_leading = elector.is_leading(now);
         let was_resting = elector.is_resting();

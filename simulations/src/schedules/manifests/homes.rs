@@ -73,7 +73,7 @@ impl World {
             FIRST_HOME => self.peer.as_ref().map(|peer| (peer.id, &peer.home)),
             _ => self.home.home.as_ref().map(|home| (self.home.config.id, home)),
         };
-        let mut view = other.map(|(id, home)| gossip_view_of(id, home)).unwrap_or_default();
+        let mut view = other.map_or_default(|(id, home)| gossip_view_of(id, home));
         view.claims
             .retain(|claim| other.and_then(|(_, home)| home.app(claim.uid)).is_some_and(|app| !app.retired));
         for claim in &view.claims {

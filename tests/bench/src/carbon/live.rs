@@ -84,7 +84,7 @@ fn play_registers(folder: &Path, watts: &Mutex<Vec<f64>>, is_done: &AtomicBool) 
     let (mut joules, mut last) = (vec![0.0; SITES * NODES_PER_SITE], Instant::now());
     while !is_done.load(Ordering::Relaxed) {
         std::thread::sleep(REGISTER_EVERY);
-        let (now, watts) = (Instant::now(), watts.lock().map(|watts| watts.clone()).unwrap_or_default());
+        let (now, watts) = (Instant::now(), watts.lock().map_or_default(|watts| watts.clone()));
         let seconds = (now - std::mem::replace(&mut last, now)).as_secs_f64();
         for (node, watts) in watts.into_iter().enumerate().filter(|(_, watts)| *watts > 0.0) {
             joules[node] += watts * seconds;

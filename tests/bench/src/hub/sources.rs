@@ -248,6 +248,6 @@ fn measure_runaways(api: &Api, report: &mut Report) -> Result<(), Error> {
 
 fn ask(api: &Api, condition: &str, output: Option<(&str, &str)>) -> Result<List<Value>, Error> {
     let escaped = |text: &str| text.bytes().map(|byte| format!("%{byte:02X}")).collect::<Vec<_>>().concat();
-    let output = output.map(|(name, fields)| format!("&{name}={}", escaped(fields))).unwrap_or_default();
+    let output = output.map_or_default(|(name, fields)| format!("&{name}={}", escaped(fields)));
     Ok(api.request(&format!("sources?where={}{output}", escaped(condition)), None)?)
 }

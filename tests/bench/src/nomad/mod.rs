@@ -114,7 +114,7 @@ fn measure(side: Side, program: &Path, groups: Groups, size: Size) -> Result<Fig
 
 /// Returns a value as it is written on the command line.
 fn word(value: &impl ValueEnum) -> OsString {
-    value.to_possible_value().map(|value| value.get_name().into()).unwrap_or_default()
+    value.to_possible_value().map_or_default(|value| value.get_name().into())
 }
 
 /// Measures one side, inside its enclosure.

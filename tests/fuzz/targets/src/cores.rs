@@ -27,7 +27,7 @@ fn member(byte: u8) -> MemberId {
 
 /// Reads the messages of one step.
 fn messages(input: &mut Input<'_>) -> Vec<ControlMessage> {
-    read_body::<ControlBatch>(input.piece()).map(|batch| batch.messages).unwrap_or_default()
+    read_body::<ControlBatch>(input.piece()).map_or_default(|batch| batch.messages)
 }
 
 /// Advances the clock, by milliseconds or by many hours.

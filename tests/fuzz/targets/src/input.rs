@@ -90,7 +90,7 @@ impl Seed {
 /// Encodes a message without its envelope.
 #[must_use]
 pub(crate) fn body<M: WireMessage>(message: &M) -> Vec<u8> {
-    wire::encode(message).map(|frame| frame[ENVELOPE_LEN..].to_vec()).unwrap_or_default()
+    wire::encode(message).map_or_default(|frame| frame[ENVELOPE_LEN..].to_vec())
 }
 
 /// Returns both forms of wire target input for a message: whole frame and body only.

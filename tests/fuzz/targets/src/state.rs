@@ -116,7 +116,7 @@ pub(crate) mod state_merge {
     fn catch_up(own: &OwnState, owner: &Identity, views: &mut Views) -> BTreeMap<String, Fact> {
         // Each delta advances the receiver by at least one version, which bounds the loop.
         for _ in 0..=own.version() {
-            let held_version = views.get(owner.id).map(|view| view.map_version().version).unwrap_or_default();
+            let held_version = views.get(owner.id).map_or_default(|view| view.map_version().version);
             if held_version == own.version() {
                 break;
             }

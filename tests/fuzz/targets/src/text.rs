@@ -10,7 +10,7 @@ pub(crate) mod manifest {
         let text = String::from_utf8_lossy(data);
         let _ = load_single::<serde_json::Value>(&text);
         let submission = Documents::load("app.yaml", &text).and_then(Documents::into_submission);
-        for class in submission.map(|submission| submission.classes).unwrap_or_default() {
+        for class in submission.map_or_default(|submission| submission.classes) {
             // Members read a class from the JSON that a hub has signed.
             let signed = serde_json::to_string(&class).unwrap_or_default();
             assert_eq!(serde_json::from_str(&signed).ok(), Some(class), "{signed}");

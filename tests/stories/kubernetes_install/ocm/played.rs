@@ -285,9 +285,8 @@ pub(super) fn addon_agrees_with_ocms_definitions_and_the_rules_of_a_work_agent()
         let listed: Value =
             serde_json::from_str(&stage.codeco(&["get", "replicas", "-n", "shop", "-o", "json"]).unwrap())
                 .unwrap();
-        Some(listed["items"][0]["token"].clone())
-            .filter(|_| listed["items"][0]["ready"] == true)
-            .ok_or(listed.to_string())
+        let replica = &listed["items"][0];
+        if replica["ready"] == true { Ok(replica["token"].clone()) } else { Err(listed.to_string()) }
     };
     let token_of_copy = replica().unwrap();
     hub.stop();

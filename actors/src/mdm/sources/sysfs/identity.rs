@@ -117,9 +117,7 @@ impl Identities {
                 .into_iter()
                 .filter_map(|(name, value)| Some((name.to_owned(), value?)))
                 .collect(),
-            device: file
-                .map(|file| self.dev_root.join(file).to_string_lossy().into_owned())
-                .unwrap_or_default(),
+            device: file.map_or_default(|file| self.dev_root.join(file).to_string_lossy().into_owned()),
             ..Source::default()
         }
     }

@@ -145,7 +145,7 @@ impl Scan<'_> {
             }
         }
         // A device of the board, whose folder holds that of the class.
-        let port = folder.ancestors().nth(2).map(name_of).unwrap_or_default();
+        let port = folder.ancestors().nth(2).map_or_default(name_of);
         Ok(Parent::Other(Hardware { port, ..Hardware::default() }))
     }
 
@@ -199,7 +199,7 @@ fn class_code(folder: &Path, prefix: &str) -> Result<String, String> {
 
 /// Returns the part of an id for one of several nodes of a device. The first has none.
 fn part(name: &str, number: Option<u32>) -> String {
-    number.filter(|number| *number > 0).map(|number| format!("-{name}{number}")).unwrap_or_default()
+    number.filter(|number| *number > 0).map_or_default(|number| format!("-{name}{number}"))
 }
 
 /// Returns the name of the device file, relative to the folder of devices.

@@ -221,7 +221,7 @@ impl Watched {
         self.working_set = working_set;
         if let Some(Observed { demand: Some(demand), week, .. }) = seen {
             // The burst of a start is no reason to raise a promise, so the mean begins at what is expected.
-            let expected = || week.as_ref().map(|week| week.mean().cpu.min(*demand)).unwrap_or_default();
+            let expected = || week.as_ref().map_or_default(|week| week.mean().cpu.min(*demand));
             self.cpu.get_or_insert_with(|| DailyMean::new(expected())).add(*demand, elapsed, pace);
         }
     }
@@ -230,7 +230,7 @@ impl Watched {
     fn need(&self) -> Use {
         let working_set = Use { memory: self.working_set.unwrap_or_default(), ..Use::default() };
         Use {
-            cpu: self.cpu.map(DailyMean::now).unwrap_or_default(),
+            cpu: self.cpu.map_or_default(DailyMean::now),
             memory: working_set.percent(MEMORY_NEED_PERCENT).memory,
         }
     }

@@ -50,7 +50,7 @@ fn goal_of(now: BootTime, pace: Pace, trimming: Trimming, subject: &Subject<'_>)
     let amount = expected.unwrap_or(copy.request);
     let need = watched.need();
     // A need of CPU that comes back every day keeps the promise that it has got.
-    let cpu_lately = watched.cpu.map(DailyMean::highest).unwrap_or_default();
+    let cpu_lately = watched.cpu.map_or_default(DailyMean::highest);
     let with_step = MilliCpu(cpu_lately.0.saturating_mul(RAISE_PERCENT) / 100);
     let rounded = rounded_up(Use { cpu: with_step, ..need });
     let amount = Use {

@@ -59,7 +59,7 @@ fn turns_in(
     }
     turns.dedup();
     let entry = fixture.home.app(AppUid(1)).unwrap().replica(&waiting.service, waiting.index).unwrap();
-    (turns, entry.waiting.clone().map(|it| it.message).unwrap_or_default())
+    (turns, entry.waiting.clone().map_or_default(|it| it.message))
 }
 
 #[test]

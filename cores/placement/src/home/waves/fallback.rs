@@ -274,7 +274,7 @@ impl Home {
         let mut restored = earlier.restored_over(&failed);
         restored.note_rollback(&rollback);
         let resolved = restored.resolve(0).map_err(|errors| {
-            RollbackObstacle::Invalid(errors.first().map(ToString::to_string).unwrap_or_default())
+            RollbackObstacle::Invalid(errors.first().map_or_default(ToString::to_string))
         })?;
         let spec = app_spec(resolved, &restored, uid);
         if let Some(rules) = &self.fleet_rules {

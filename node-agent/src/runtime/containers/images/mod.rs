@@ -276,7 +276,7 @@ impl Images {
         let mut by_container = BTreeMap::new();
         let mut ids = BTreeSet::new();
         for NeededImage { container, image, .. } in needs.images {
-            let name = Reference::parse(&image).as_ref().map(full_name).unwrap_or_default();
+            let name = Reference::parse(&image).as_ref().map_or_default(full_name);
             let (id, mut record) =
                 self.find(&name).ok_or_else(|| format!("{image:.200} is not on this node"))?;
             let reference = record.names.remove(&name).unwrap_or(name);

@@ -88,7 +88,7 @@ impl CallLog {
         workload: &Workload,
         groups: impl FnOnce() -> Vec<SocketGroup>,
     ) -> Vec<Right> {
-        let entrances = self.entrances.get().map(|entrances| entrances(workload)).unwrap_or_default();
+        let entrances = self.entrances.get().map_or_default(|entrances| entrances(workload));
         if entrances.is_empty() {
             return Vec::new();
         }

@@ -226,7 +226,7 @@ impl LinksActor {
         address: SocketAddr,
         expected: ExpectedPeer,
     ) -> Option<DialAttempt> {
-        let relays = member.map(|member| self.shared_state.relays_to(member)).unwrap_or_default();
+        let relays = member.map_or_default(|member| self.shared_state.relays_to(member));
         let has_address = !is_relayed(address);
         let way = match member {
             Some(member) => routes.choose(member, has_address, relays.len())?,

@@ -137,7 +137,7 @@ pub(super) fn encode(resource: &[(&'static str, Value)], spans: Vec<span::Span>,
         Span {
             trace_id: trace.to_bytes(),
             span_id: id.to_bytes(),
-            parent_span_id: parent.map(crate::traces::ids::SpanId::to_bytes).unwrap_or_default(),
+            parent_span_id: parent.map_or_default(crate::traces::ids::SpanId::to_bytes),
             name: step.name.to_owned(),
             kind: SPAN_KIND_INTERNAL,
             start_time_unix_nano: unix_nanos(step.start),

@@ -143,7 +143,7 @@ impl fmt::Display for Table {
                 &with_interval(row.nodes, 1),
                 &density.unwrap_or_default(),
                 &with_interval(row.overload_percent, 3),
-                &row.factors.map(|factors| factors.to_string()).unwrap_or_default(),
+                &row.factors.map_or_default(|factors| factors.to_string()),
             ])?;
         }
         Ok(())

@@ -263,7 +263,7 @@ struct Step {
 /// Parses a file of use. An empty cell and a missing line are gaps.
 fn parse_use(text: &str) -> Result<UseFile, Fault> {
     let mut lines = lines(text);
-    let header = lines.next().map(|(_, cells)| cells).unwrap_or_default();
+    let header = lines.next().map_or_default(|(_, cells)| cells);
     let names = match &header[..] {
         ["minute", names @ ..] if !names.is_empty() => names,
         _ => return Err(Fault::Header("minute, and one for each service")),
