@@ -489,7 +489,7 @@ spec:
                   A digest is valid only for this application in this fleet, while
                   its revision is in the history.
                 items:
-                  description: The content with which an object travels.
+                  description: The content with which an object is propagated.
                   properties:
                     apiVersion:
                       description: Group and version of the object.
@@ -1695,7 +1695,7 @@ spec:
                 type: string
               conditions:
                 default: []
-                description: '`Accepted` and `Ready`, and those of `Reconciling`,
+                description: '`Accepted`, `Ready` and `Healthy`, and those of `Reconciling`,
                   `Stalled`, `Complete`, `Failed`, `RolledBack` and `Bypassed` that
                   hold. An application with needs also has `SourcesAvailable`.'
                 items:
