@@ -20,7 +20,9 @@ pub(crate) const STORIES: &[Story] =
     &[story!(person_signs_in_and_keeps_their_rights_without_the_hub, members: 2)];
 
 fn new_key() -> EncodingKey {
-    EncodingKey::from_ec_der(&rcgen::KeyPair::generate().unwrap().serialize_der())
+    EncodingKey::from_ec_der(
+        &rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_der(),
+    )
 }
 
 /// Returns Alice's ID token, with some claims changed.
