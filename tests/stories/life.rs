@@ -66,8 +66,9 @@ fn version_with_a_failing_probe_replaces_nothing_and_commands_can_wait() {
         }
     });
     assert_eq!(serving(&stage), first, "every healthy copy runs on");
-    let doctor = stage.run(&["doctor"]).stdout;
-    assert!(doctor.contains("codeco describe app/shop"), "{doctor}");
+    // For three minutes, a failing probe may be a slow start.
+    assert_eq!(stage.list(&["get", "apps"])[0]["health"], "Changing");
+    stage.await_output(&["describe", "app/shop"], "its readinessProbe fails");
     stage.run_with(&apply, &good).ok();
 
     stage.run(&["scale", "app/shop", "--replicas", "4", "--wait"]).ok();
