@@ -6,6 +6,9 @@ use codeco_placement::home::HomeNote;
 use codeco_protocol::api::EventType;
 use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace};
 
+const FAILED_VERSION_ADVICE: &str =
+    "`codeco describe app` lists the events of its replicas, which have the cause";
+
 /// Records the event of a note. Steps that another event tells of go to the debug log.
 pub(super) fn record_home_note(member: &Member, note: HomeNote) {
     use EventType::{Normal, Warning};
@@ -35,7 +38,7 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
         }
         HomeNote::Stalled(id, generation, waited) => {
             let message = format!(
-                "its copy of generation {generation} has not been ready for {} s: the rollout is paused until it is; \
+                "its new version, generation {generation}, has not been ready for {} s: the rollout is paused until it is; \
                  `codeco logs` shows its output, `codeco rollback` restores the previous version",
                 waited.0 / 1_000_000
             );
@@ -43,10 +46,15 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
         }
         HomeNote::Wave(note) => {
             let (kind, reason) = note.event();
-            named(kind, reason, Some(note.namespace), &note.app, note.message);
+            let message = if kind == Warning {
+                format!("{}; {FAILED_VERSION_ADVICE}", note.message)
+            } else {
+                note.message
+            };
+            named(kind, reason, Some(note.namespace), &note.app, message);
         }
         HomeNote::RolledBack(uid, name, rollback) => {
-            app(Warning, "RolledBack", uid, &name, rollback.to_string());
+            app(Warning, "RolledBack", uid, &name, format!("{rollback}; {FAILED_VERSION_ADVICE}"));
         }
         HomeNote::NotRolledBack(uid, name, generation, obstacle) => {
             let message = format!("generation {generation} has failed and stays, because {obstacle}");

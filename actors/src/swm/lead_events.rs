@@ -69,7 +69,7 @@ pub(super) fn record_lead_note(member: &Arc<Member>, cluster: &ClusterName, note
             Warning,
             "NodeLost",
             &name,
-            "does not answer and its lease has ended: its replicas are placed elsewhere, unless their data is on it".into(),
+            "does not answer and its lease has ended: its replicas are placed elsewhere, unless their data is on it; check its machine and network".into(),
         ),
         LeadNote::Forgotten(name) => {
             node_event(Normal, "NodeForgotten", &name, "was removed from the cluster by an operator".into());
@@ -161,7 +161,10 @@ pub(super) fn record_lead_note(member: &Arc<Member>, cluster: &ClusterName, note
         LeadNote::StoppedForSource(replica, node, _, reason) => {
             replica_event(Warning, "StoppedForSource", &replica, format!("the copy on node {node} is stopped: {reason}"));
         }
-        LeadNote::WithoutSource(replica, without) => replica_event(Warning, "WithoutSource", &replica, without.reason),
+        LeadNote::WithoutSource(replica, without) => {
+            let message = format!("has lost its device or stream, and recovers when you restore it: {}", without.reason);
+            replica_event(Warning, "WithoutSource", &replica, message);
+        }
         LeadNote::SourceBrakeEngaged(class, brake) => cluster_event(
             Warning,
             "SourceBrakeEngaged",

@@ -194,7 +194,7 @@ impl PublishedCopies {
                 next_copy = Some(NextCopy { restarts });
                 let problem = problem.map_or_default(|text| format!(": {text}"));
                 details.message = Some(format!(
-                    "serves until generation {} is ready on this node{problem}",
+                    "the old copy serves until generation {} is ready on this node{problem}",
                     spec.generation
                 ));
             }

@@ -238,7 +238,7 @@ fn stalled_rollout_leaves_the_serving_copy_within_reach() {
     let yearly = scripts("report", &[("run", "echo ran", job)], &json!({"schedule": "0 0 29 2 *"}));
     stage.run_with(&["apply", "-f", "-"], &yearly.to_string()).ok();
     let mut follower = Follower::start(codeco(&stage, &["logs", "-f", "report"]));
-    follower.await_line("warning: replica/report/run-0 is on no node now; waiting");
+    follower.await_line("warning: replica/report/run-0 is not running on any node; waiting");
 }
 
 fn command_that_exceeds_its_containers_memory_is_killed_alone() {

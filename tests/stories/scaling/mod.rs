@@ -202,7 +202,7 @@ fn process_follows_its_metric_without_a_hub_and_is_held_without_a_signal() {
     fs::remove_file(site.queue_file()).unwrap();
     site.await_condition("SignalMissing");
     site.stage.await_output(&["get", "events"], "queue at /metrics: the page lacks it");
-    site.stage.await_output(&["status"], "app shop cannot follow its load: SignalMissing: web in edge-1");
+    site.stage.await_output(&["status"], "app shop cannot be autoscaled: web in edge-1");
     site.stage.await_output(&["doctor"], "web of app default/shop: SignalMissing");
     let problem = r#"codeco_scaler_problem{app_namespace="default",app="shop",app_service="web",reason="SignalMissing"}"#;
     until("the metric of the problem", || {

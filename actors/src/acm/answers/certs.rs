@@ -322,7 +322,7 @@ impl MemberFleet {
                 codes::CA_UNAVAILABLE,
                 Some(self.member.name.clone()),
                 message,
-                "ask a hub; nothing was done",
+                "select a hub's context with `codeco context use`; nothing was done",
             )
         })
     }

@@ -106,7 +106,8 @@ impl MemberFleet {
             apps.iter().filter(|it| needs(&it.app, &name)).map(|it| name_of(&it.app)).collect();
         if !users.is_empty() {
             let message = format!("{object} is needed by app {}", cut(users).join(", "));
-            let next = "delete them, or take the class out of their needs; nothing was changed";
+            let next =
+                "delete those applications, or remove the class from their `needs`; nothing was changed";
             return Err(error(409, codes::SOURCE_CLASS_IN_USE, Some(object), message, next));
         }
         if !self.change_classes(move |set, version| set.delete(&name, version)).await? {

@@ -176,7 +176,10 @@ impl MemberFleet {
             )
         };
         if !self.member.shared_state.own.is_hub() {
-            return Err(refused("only hubs take applications over", "ask a hub"));
+            return Err(refused(
+                "only hubs take applications over",
+                "select a hub's context with `codeco context use`",
+            ));
         }
         let filter =
             Filter { namespace: Some(namespace.clone()), app: Some(name.clone()), ..Filter::default() };
@@ -220,7 +223,7 @@ impl MemberFleet {
             .and_then(|view| crate::acm::access::api_address(&view))
             .map_or_else(String::new, |api| format!("{HOME_API}https://{api}"));
         let message = format!(
-            "app {namespace}/{name} can only be changed at its home, {home_name}{api}; nothing was changed"
+            "app {namespace}/{name} can only be changed by its owner, {home_name}{api}; nothing was changed"
         );
         let next = match cluster {
             _ if !is_reachable => format!(

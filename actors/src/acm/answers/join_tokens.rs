@@ -34,8 +34,15 @@ impl MemberFleet {
             self.ensure_can_found(&scope).await?;
         }
         let Some(registrar) = self.registrar.clone() else {
-            let message = format!("{} is a node: only hubs make join tokens", self.member.name);
-            return Err(error(409, codes::TOKEN_NOT_MADE, None, message, "ask a hub; no token was made"));
+            let message =
+                format!("the agent on {} answered, but only a hub can create join tokens", self.member.name);
+            return Err(error(
+                409,
+                codes::TOKEN_NOT_MADE,
+                None,
+                message,
+                "start the hub, or select its context with `codeco context use`, and try again",
+            ));
         };
         let created = tokio::task::spawn_blocking(move || {
             registrar.invite(scope, invitation, Duration::from_secs(ttl_seconds))

@@ -39,7 +39,9 @@ impl MemberFleet {
                 "`codeco get clusters` lists them",
             ));
         }
-        let lead = self.lead_of(&cluster).ok_or_else(|| unreachable("is not known".into()))?;
+        let lead = self
+            .lead_of(&cluster)
+            .ok_or_else(|| unreachable("has not been elected, or is unreachable".into()))?;
         match self.inspect_node(lead, InspectRequest::Rebalance { apply, moves }).await {
             Ok(bytes) => serde_json::from_slice(&bytes)
                 .map_err(|e| unreachable(format!("sent an unreadable answer: {e}"))),

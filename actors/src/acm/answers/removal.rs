@@ -67,7 +67,7 @@ impl MemberFleet {
             return Err(if found.status == NodeStatus::Unknown {
                 refused(format!("it {NOT_DEAD_YET}"), NOT_DEAD_YET_HINT)
             } else {
-                refused("it still answers".into(), stop_hint)
+                refused("it still answers, so it cannot be forgotten".into(), stop_hint)
             });
         }
         let lead = self.lead_of(cluster).ok_or_else(|| {

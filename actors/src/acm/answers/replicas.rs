@@ -72,7 +72,7 @@ impl MemberFleet {
             if let Some(mandate) = mandate {
                 self.ensure_reported(&mandate.cluster).await?;
             }
-            return Err(not_found(format!("{object} is on no node now")));
+            return Err(not_found(format!("{object} is not running on any node")));
         };
         let (node, node_name) = self.find_node_for(&node, taken_from).await?;
         Ok(Located { replica, app, object, node, node_name, copies })

@@ -98,8 +98,7 @@ impl MemberFleet {
             Ok(Err(RunOrderError::Unknown)) => return Err(not_found(&name, &subject)),
             Ok(Err(RunOrderError::Refused(why))) => return Err(apply_error(&name, &why)),
             Ok(Err(RunOrderError::NoJob)) => {
-                let next =
-                    "a job has restartPolicy OnFailure or Never; `codeco restart` replaces other copies";
+                let next = "only a service with restartPolicy OnFailure or Never is a job; restart a server with `codeco restart`";
                 return Err(error(
                     409,
                     codes::NOT_A_JOB,

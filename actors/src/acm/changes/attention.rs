@@ -167,7 +167,7 @@ fn silent_clusters(scene: &Scene<'_>) -> Option<Attention> {
 
 /// Returns the entry for the clusters that an agent has asked in vain.
 fn unknown_clusters(scene: &Scene<'_>) -> Option<Attention> {
-    let next = "ask a hub or an agent of that site, and else check its power and network; a site that is only cut off \
+    let next = "ask that site with `--agent CLUSTER`, or check its power and network; a site that is only cut off \
                 keeps running by itself";
     let is_unknown = |state: &ClusterState| state.health == ClusterHealth::Unknown;
     let words = ["gives no answer to this member", "give no answer to this member"];
@@ -175,7 +175,7 @@ fn unknown_clusters(scene: &Scene<'_>) -> Option<Attention> {
 }
 
 fn leaderless_clusters(scene: &Scene<'_>) -> Option<Attention> {
-    let next = "an election takes seconds; if none ends, bring most of the voters back, or name a new one with \
+    let next = "an election takes seconds; if none succeeds, restart a quorum of the voters, or replace them with \
                 `codeco electorate replace`";
     let has_no_lead = |state: &ClusterState| state.trouble == Some(ClusterTrouble::NoLead);
     cluster_entry(scene, AttentionCause::NoLead, has_no_lead, ["has no leader", "have no leader"], next)

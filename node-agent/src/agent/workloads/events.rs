@@ -154,7 +154,7 @@ impl Workloads {
                     &replica,
                     EventType::Warning,
                     "BackOff",
-                    format!("container {container} has exited, and restarts{when}"),
+                    format!("container {container} has exited, and restarts{when}; see its log"),
                 );
                 RuntimeFact::Starting
             }

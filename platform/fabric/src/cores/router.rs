@@ -214,7 +214,11 @@ impl ControlRouter {
             self.counters.refused.fetch_add(1, Ordering::Relaxed);
             return;
         }
-        let to = format!("{addressee:?}").to_lowercase();
+        let to = if addressee == Addressee::Lead {
+            "leader".to_owned()
+        } else {
+            format!("{addressee:?}").to_lowercase()
+        };
         self.refuse(from, &format!("a message for the {to} that is not the sender's to send"));
     }
 

@@ -42,12 +42,20 @@ impl Member {
     /// Records an event if another member has died, has left, or is back after either.
     pub fn report_liveness(&self, member: MemberId, liveness: Liveness) {
         let Some((kind, change)) = self.components.get::<Absences>().note(member, liveness) else { return };
+        let observer = self.full_name();
+        let message = if liveness == Liveness::Dead {
+            format!(
+                "{change}: it no longer answers {observer}; check its machine, its network and its process"
+            )
+        } else {
+            format!("{change}, as seen from {observer}")
+        };
         self.events.record(NewEvent {
             kind,
             reason: "MemberChanged",
             object_kind: "Member",
             object: self.shared_state.name_of(member),
-            message: format!("{change} as seen from {}", self.full_name()),
+            message,
         });
     }
 }

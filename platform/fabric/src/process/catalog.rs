@@ -104,9 +104,9 @@ catalog! {
         "1 if failover is suspended because most nodes went missing at once.";
     CLUSTER_REPLICAS: Gauge "cluster_replicas" ["cluster"], "hubs, leaders",
         "Replicas that a cluster is to run.";
-    CLUSTER_REPLICAS_WITHOUT_SOURCE: Gauge "cluster_replicas_without_source" ["cluster"], "leads",
+    CLUSTER_REPLICAS_WITHOUT_SOURCE: Gauge "cluster_replicas_without_source" ["cluster"], "leaders",
         "Replicas whose copy stays although its source is gone or stale.";
-    CLUSTER_SOURCE_BRAKE_ENGAGED: Gauge "cluster_source_brake_engaged" ["cluster", "class"], "leads",
+    CLUSTER_SOURCE_BRAKE_ENGAGED: Gauge "cluster_source_brake_engaged" ["cluster", "class"], "leaders",
         "One sample for each class whose copies wait, because most of its sources were lost at once.";
     REPLICA_SOURCE_MOVES: Counter "replica_source_moves" [], "agents",
         "Replicas that the agent, as leader, has moved because their source was gone or stale.";
@@ -114,7 +114,7 @@ catalog! {
         "CPU of a cluster's ready nodes that is not reserved.";
     CLUSTER_MEMORY_FREE_BYTES: Gauge "cluster_memory_free_bytes" ["cluster"], "hubs, leaders",
         "Memory of a cluster's ready nodes that is not reserved.";
-    CLUSTER_POWER_WATTS: Gauge "cluster_power_watts" ["cluster"], "leads",
+    CLUSTER_POWER_WATTS: Gauge "cluster_power_watts" ["cluster"], "leaders",
         "Power of a cluster's living nodes that know theirs, as each has last published it.";
     CLUSTER_HEARD_SECONDS: Gauge "cluster_heard_seconds" ["cluster"], "hubs",
         "Time since the last sign of life from a cluster's leader.";
@@ -162,19 +162,19 @@ catalog! {
         "CPU that a copy requests.";
     REPLICA_MEMORY_REQUESTED_BYTES: Gauge "replica_memory_requested_bytes" ["app_namespace", "app", "app_replica"], "agents",
         "Memory that a copy requests.";
-    SCALER_REPLICAS: Gauge "scaler_replicas" ["app_namespace", "app", "app_service"], "leads",
+    SCALER_REPLICAS: Gauge "scaler_replicas" ["app_namespace", "app", "app_service"], "leaders",
         "Replicas of a scaled service that run or start in the cluster.";
-    SCALER_REPLICAS_READY: Gauge "scaler_replicas_ready" ["app_namespace", "app", "app_service"], "leads",
+    SCALER_REPLICAS_READY: Gauge "scaler_replicas_ready" ["app_namespace", "app", "app_service"], "leaders",
         "Those of them that are ready.";
-    SCALER_REPLICAS_MAX: Gauge "scaler_replicas_max" ["app_namespace", "app", "app_service"], "leads",
+    SCALER_REPLICAS_MAX: Gauge "scaler_replicas_max" ["app_namespace", "app", "app_service"], "leaders",
         "The most replicas that a scaled service may have in the cluster.";
-    SCALER_LOAD_REPLICAS: Gauge "scaler_load_replicas" ["app_namespace", "app", "app_service"], "leads",
+    SCALER_LOAD_REPLICAS: Gauge "scaler_load_replicas" ["app_namespace", "app", "app_service"], "leaders",
         "The load of a scaled service, as the number of replicas that it would use fully. Absent while it is unknown.";
-    SCALER_START_SECONDS: Gauge "scaler_start_seconds" ["app_namespace", "app", "app_service"], "leads",
+    SCALER_START_SECONDS: Gauge "scaler_start_seconds" ["app_namespace", "app", "app_service"], "leaders",
         "The usual time from the order for a replica until it is ready.";
-    SCALER_PROBLEM: Gauge "scaler_problem" ["app_namespace", "app", "app_service", "reason"], "leads",
+    SCALER_PROBLEM: Gauge "scaler_problem" ["app_namespace", "app", "app_service", "reason"], "leaders",
         "1 while a scaled service cannot follow its load; the reason is that of the condition `ScalingActive`.";
-    SCALER_CHANGES: Counter "scaler_changes" ["app_namespace", "app", "app_service", "direction"], "leads",
+    SCALER_CHANGES: Counter "scaler_changes" ["app_namespace", "app", "app_service", "direction"], "leaders",
         "Changes of the number of replicas under this leader: `up`, `down`, or `wake` for a channel.";
     FEDERATION_ROUNDS: Counter "federation_rounds" ["result"], "hubs and leaders that aggregate",
         "Federated rounds that the member has begun, by their end: summed, too_few_sites, dropped_out, implausible or voted_down.";
@@ -185,9 +185,9 @@ catalog! {
     USAGE_PROFILES: Gauge "usage_profiles" ["history"], "members that learn",
         "Services whose usage the member knows: for less than a day (short), less than a week (partial), or a \
          week (whole).";
-    USAGE_PEAK_CPU_CORES: Gauge "usage_peak_cpu_cores" ["app_namespace", "app", "app_service"], "leads",
+    USAGE_PEAK_CPU_CORES: Gauge "usage_peak_cpu_cores" ["app_namespace", "app", "app_service"], "leaders",
         "The most CPU that one copy of a service is expected to use in a week.";
-    USAGE_PEAK_MEMORY_BYTES: Gauge "usage_peak_memory_bytes" ["app_namespace", "app", "app_service"], "leads",
+    USAGE_PEAK_MEMORY_BYTES: Gauge "usage_peak_memory_bytes" ["app_namespace", "app", "app_service"], "leaders",
         "The most memory that one copy of a service is expected to use in a week.";
     NODE_REASONS_MISSED: Counter "node_reasons_missed" [], "agents",
         "Copies for which the node could not fetch or store the decision that placed them.";

@@ -29,8 +29,9 @@ impl Handshakes {
     fn note_failure(&mut self, peer: MemberId, reason: &DownReason) -> bool {
         match reason {
             DownReason::WrongName { .. } | DownReason::NoFacade => true,
-            DownReason::Detached => false,
-            DownReason::Replaced | DownReason::Lost | DownReason::HandshakeTimeout => {
+            // Peers that start together dial each other, and the newer connection carries on.
+            DownReason::Detached | DownReason::Replaced => false,
+            DownReason::Lost | DownReason::HandshakeTimeout => {
                 if self.0.len() >= PEERS_MAX {
                     self.0.clear();
                 }
@@ -167,6 +168,7 @@ mod tests {
             }
         }
         assert!(handshakes.note_failure(peer, &DownReason::HandshakeTimeout));
+        assert!(!handshakes.note_failure(peer, &DownReason::Replaced));
         assert!(handshakes.note_failure(MemberId(2), &DownReason::NoFacade), "a wrong peer warns at once");
     }
 }

@@ -72,10 +72,16 @@ impl Notes {
     pub(super) fn add_change(&mut self, now: BootTime, source: &Source) {
         let (kind, reason, message) = match source.state() {
             SourceState::Fresh => (EventType::Normal, "SourceAppeared", "is fresh"),
-            SourceState::Stale => {
-                (EventType::Warning, "SourceStale", "has sent no data for longer than its class allows")
-            }
-            SourceState::Gone => (EventType::Warning, "SourceGone", "is gone"),
+            SourceState::Stale => (
+                EventType::Warning,
+                "SourceStale",
+                "has sent no data for longer than its class allows; check its sender",
+            ),
+            SourceState::Gone => (
+                EventType::Warning,
+                "SourceGone",
+                "is gone; check that the device is plugged in, or that the stream is up",
+            ),
             SourceState::Unknown => return,
         };
         self.add(now, Subject::Source(&source.id), kind, reason, message.to_owned());
