@@ -36,7 +36,10 @@ fn change_is_planned_followed_in_logs_and_rolled_back() {
     let stage = Stage::new(1, 2, RuntimeKind::Process);
     stage.apply_and_wait(&shop("one"));
     assert!(
-        stage.run(&["rollback", "app/shop"]).failed_with_exit_code(3).contains("keeps these generations: 1")
+        stage
+            .run(&["rollback", "app/shop"])
+            .failed_with_exit_code(3)
+            .contains("the history has generation 1")
     );
     // `logs -f` keeps following the replica through all the changes below.
     let mut follower = Command::new(program());

@@ -85,7 +85,7 @@ fn each_device_gets_a_replica_that_follows_it_to_another_cluster() {
     nodes[0].unplug(CLASS, "a").unwrap();
     let message = await_condition(&fleet, "SourceMissing");
     assert!(message.contains("meter/a on node-1: gone"), "{message}");
-    await_words(&fleet, &["describe", "app/reader"], "no other place has a fresh source for it");
+    await_words(&fleet, &["describe", "app/reader"], "no other node has a working one");
 
     nodes[1].plug(CLASS, &connector, "a").unwrap();
     await_replicas(&fleet, &["0 meter/a edge-2", "1 meter/b edge-2"]);

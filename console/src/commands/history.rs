@@ -237,14 +237,14 @@ fn trouble_with(versions: &[RevisionView], wanted: &RevisionView) -> Option<Stri
 fn nothing_found(name: &AppName, versions: &[RevisionView], to: Option<u64>) -> Failure {
     let kept: Vec<String> =
         (0..versions.len()).map(|index| numbers(&generations_of(versions, index))).collect();
-    let kept = format!("its home keeps these generations: {}", kept.join(", "));
+    let kept = format!("the history has generation {}", kept.join(", "));
     match to {
         Some(generation) => Failure::not_found(format!("generation {generation} of app/{name}")).next(
             format!("after a restart, the oldest version is listed under its last generation only; {kept}"),
         ),
         None => Failure::not_found(format!("an earlier version of app/{name}")).next(format!(
-            "nothing was changed; apply a corrected manifest, or choose a generation with --to. Without it, a rollback \
-             skips versions that were rolled back automatically or only scaled; {kept}"
+            "nothing was changed; apply a corrected manifest instead. Only --to goes back to a version that was rolled \
+             back automatically or differs only in scale; {kept}"
         )),
     }
 }

@@ -29,10 +29,12 @@ impl MemberFleet {
         });
         let name = cluster.clone();
         if has_lead || self.read_home(move |home| home.is_founded(&name)).await? {
-            let message = format!("cluster {cluster} has had a leader, so it already has voters");
+            let message = format!(
+                "cluster {cluster} already exists, and --founds is only for the first node of a new one"
+            );
             let next = format!(
-                "make the token without --founds: the new node becomes a voter if one is missing; if all old machines \
-                 are permanently gone: `codeco cert revoke` each, then `codeco cluster lost {cluster}`"
+                "create the token without --founds. Only to rebuild a cluster whose machines are all gone for good, first \
+                 run `codeco cert revoke` for each and `codeco cluster lost {cluster}`"
             );
             return refused(Some(format!("cluster/{cluster}")), message, &next);
         }

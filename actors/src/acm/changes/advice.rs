@@ -45,7 +45,6 @@ impl Commands<'_> {
             (R::SourceLost | R::SourceUnknown | R::SourceUnavailable, ..) => "codeco get sources".to_owned(),
             (R::ServiceUnreachable, ..) => self.with_namespace("get channels -o wide"),
             (R::ScalingImpaired, ..) => self.on_app("get scalers"),
-            (R::RolledBack, ..) => self.on_app("history"),
             (
                 R::InsufficientCapacity
                 | R::LinkFull
@@ -119,7 +118,8 @@ fn step(reason: StatusReason) -> &'static str {
         }
         R::ReplacementBlocked => "add or free a node that can run the new copy, or undo the change",
         R::RolledBack => {
-            "the previous version is running again; compare it with the failed one, and apply a fixed version"
+            "the previous version is running again; read in the app's events why the new replicas did not stay ready, and \
+             apply a fixed version"
         }
         R::ScalingImpaired => "fix the autoscaler's signal, or add capacity for its replicas",
         R::Unschedulable

@@ -191,7 +191,7 @@ fn predicate(reason: StatusReason, row: &ReplicaView) -> String {
         R::NodeCordoned => "cannot be placed, because every node is either cordoned or unsuitable".into(),
         R::NoMatchingNode => "cannot be placed, because no node matches its requirements".into(),
         R::Unschedulable => "cannot be placed".into(),
-        R::SourceLost => "is running without its source".into(),
+        R::SourceLost => "is running without the device or stream that it needs".into(),
         R::ClusterUnreachable => format!("may still be running, but {cluster} is unreachable"),
         R::NoLeader => format!("may still be running, but {cluster} has no leader"),
         R::HomeUnreachable => "has no known node, and its home is unreachable".into(),

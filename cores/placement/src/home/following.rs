@@ -386,15 +386,19 @@ impl Home {
         let loss = entry.mandate.as_ref().filter(|held| !held.recalling)?.loss.as_ref()?;
         let why = match loss.stay {
             Some(Stay::Lead) => return Some(loss.report.reason.clone()),
-            Some(Stay::Unconfirmed) => "it stays until its cluster confirms that",
-            Some(Stay::Pinned) => "it stays, because the replica belongs to its place",
-            Some(Stay::Data) => "it stays with its data; `dataPolicy: leaveBehind` lets it go without them",
-            Some(Stay::NoCluster) => "it stays, because no other place has a fresh source for it",
-            Some(Stay::Settling(_)) => {
-                "it stays until the source in another cluster has been fresh for long enough"
+            Some(Stay::Unconfirmed) => "the replica stays until its cluster confirms that",
+            Some(Stay::Pinned) => "the replica stays, because it belongs to its place",
+            Some(Stay::Data) => {
+                "the replica stays with its data; `dataPolicy: leaveBehind` lets it go without them"
             }
-            Some(Stay::BackOff(_)) => "it stays for now, because it recently moved between clusters",
-            Some(Stay::Brake(_)) => "it stays for now, because most copies have lost their sources at once",
+            Some(Stay::NoCluster) => "the replica stays, because no other node has a working one",
+            Some(Stay::Settling(_)) => {
+                "the replica stays until the source in another cluster has been fresh for long enough"
+            }
+            Some(Stay::BackOff(_)) => "the replica stays for now, because it recently moved between clusters",
+            Some(Stay::Brake(_)) => {
+                "the replica stays for now, because most copies have lost their sources at once"
+            }
             None => "it moves as soon as another cluster can take it",
         };
         let refusals = entry.waiting.as_ref().filter(|_| loss.stay.is_none());

@@ -259,7 +259,7 @@ fn lack_of_a_source_needs_attention_although_every_replica_is_ready() {
     case.member.log.set_app(WallTime(2), &app_key("a", 0), Some(state), Voice::Told, None);
     assert_eq!(
         case.trouble(None).message,
-        "replica a/app-0/web-0 is running without its source: press/2 is stale"
+        "replica a/app-0/web-0 is running without the device or stream that it needs: press/2 is stale"
     );
 }
 

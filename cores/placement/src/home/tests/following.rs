@@ -80,7 +80,7 @@ fn copy_stays_until_another_cluster_has_had_a_source_for_the_settling_time() {
         sites.run(30);
         assert_eq!(
             sites.lack_of(0),
-            "press/e on n: gone; it stays, because no other place has a fresh source for it"
+            "press/e on n: gone; the replica stays, because no other node has a working one"
         );
         assert_eq!(sites.bid_requests, 3, "nobody is asked in vain");
         for state in [Fresh, Gone, Fresh, Unknown, Fresh, Stale, Fresh] {
