@@ -14,13 +14,7 @@ use crate::acm::clusters::borders_of;
 
 pub(super) fn not_found(name: &AppName, subject: &str) -> ApiError {
     let next = "`codeco get apps -A` lists what is known, `codeco describe app/NAME` its services";
-    error(
-        404,
-        codes::APP_NOT_FOUND,
-        Some(format!("app/{name}")),
-        format!("{subject} is not known here"),
-        next,
-    )
+    error(404, codes::APP_NOT_FOUND, Some(format!("app/{name}")), format!("{subject} was not found"), next)
 }
 
 /// Returns the warning for a manifest that an automatic rollback has withdrawn.

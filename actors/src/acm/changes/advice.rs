@@ -67,7 +67,9 @@ fn step(reason: StatusReason) -> &'static str {
             "look at the app's events to see why the new version failed, and apply a fixed one"
         }
         R::JobFailed => "read the log to see why the run failed, and apply a fixed version",
-        R::CrashLoop | R::ReplicaFailed => "read the log to see why it exits, and apply a fixed version",
+        R::CrashLoop | R::ReplicaFailed => {
+            "find the cause in this message or in the log, and apply a fixed version"
+        }
         R::ImageUnavailable => {
             "check the image's name and tag, the pull secret, and that the node can reach the registry"
         }

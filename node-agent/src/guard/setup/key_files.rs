@@ -160,3 +160,11 @@ fn fit(entries: &[Entry], volume: &Path, demands: Demands<'_>) -> bool {
     entries.iter().all(|entry| has_mode(entry) && !is_link_on_sub_path(entry))
         && demands.user.is_none_or(|user| user.act(open_all).is_ok())
 }
+
+/// Returns the error for a `ConfigMap`, Secret or key that is neither propagated nor at `path`.
+pub(super) fn missing(path: &Path) -> String {
+    format!(
+        "this node has no {}; apply that ConfigMap or Secret together with the application",
+        path.display()
+    )
+}

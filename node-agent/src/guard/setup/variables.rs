@@ -183,7 +183,7 @@ fn require_unless_optional<T>(source: &Value, path: &Path, read: io::Result<T>) 
         Ok(read) => Ok(Some(read)),
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(format!("{}: {error}", path.display())),
         Err(_) if source["optional"] == true => Ok(None),
-        Err(_) => Err(format!("this node has no {}", path.display())),
+        Err(_) => Err(super::key_files::missing(path)),
     }
 }
 

@@ -162,6 +162,8 @@ impl<'a> Mount<'a> {
             let is_optional = spec["secret"]["optional"] == true || spec["configMap"]["optional"] == true;
             return if is_optional {
                 Ok(None)
+            } else if matches!(kind, Kind::Keys(_)) {
+                Err(super::key_files::missing(&volume))
             } else {
                 Err(format!("this node has no {}", volume.display()))
             };
