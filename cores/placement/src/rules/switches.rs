@@ -162,9 +162,14 @@ thread_local! {
 }
 
 impl Rule {
+    #[cfg(debug_assertions)]
     pub(crate) fn is_enabled(self) -> bool {
-        #[cfg(debug_assertions)]
         !DISABLED.with_borrow(|rules| rules.contains(&self))
+    }
+
+    #[cfg(not(debug_assertions))]
+    pub(crate) fn is_enabled(self) -> bool {
+        true
     }
 
     /// Runs a closure with this rule disabled on the current thread. Calls nest, for a fault that two rules prevent.
