@@ -87,8 +87,10 @@ impl DeleteArgs {
         }
         let client = self.bypass.client(session)?;
         let kinds = self.workload_kinds();
-        for (namespace, name) in targets.iter().filter(|_| !kinds.is_empty()) {
-            ensure_is_workload(&client, namespace, name, &kinds)?;
+        if !kinds.is_empty() {
+            for (namespace, name) in &targets {
+                ensure_is_workload(&client, namespace, name, &kinds)?;
+            }
         }
         let names: Vec<String> = targets.iter().map(|(_, name)| format!("app/{name}")).collect();
         // A closed output must not leave the file half deleted.
