@@ -173,8 +173,12 @@ impl Views<'_> {
             expect("app_health", &values("codeco_app_health{", "health"), &[health].into())?;
             let sample = format!("codeco_app_replicas_ready{{app_namespace=\"default\",app=\"{name}\"}} ");
             let ready = metrics.lines().find_map(|line| line.strip_prefix(&sample)?.parse::<f64>().ok());
-            let listed = named(&self.apps)["replicasReady"].as_f64().filter(|_| health != "Unknown");
-            expect("app_replicas_ready", &ready, &listed)?;
+            if health == "Unknown" {
+                // Its value is the home's last report, which a restart forgets.
+                expect("app_replicas_ready exists", &ready.is_some(), &true)?;
+            } else {
+                expect("app_replicas_ready", &ready, &named(&self.apps)["replicasReady"].as_f64())?;
+            }
             expect("app_problem", &values("codeco_app_problem{", "reason"), &expected.into_iter().collect())?;
         }
         Ok(())

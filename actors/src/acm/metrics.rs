@@ -92,25 +92,25 @@ pub fn app_metrics(runtime: &tokio::runtime::Handle, member: &Member, home: &Hom
     for (key, ready) in super::changes::ready_replicas(member) {
         counts.entry(key).and_modify(|figures| figures.ready = ready);
     }
-    let gauge = |spec: MetricSpec, read: fn(&AppFigures) -> Option<u32>| {
-        let samples = counts.iter().filter_map(|((namespace, app), counts)| {
+    let gauge = |spec: MetricSpec, read: fn(&AppFigures) -> u32| {
+        let samples = counts.iter().map(|((namespace, app), counts)| {
             let labels = vec![("app_namespace", namespace.clone()), ("app", app.clone())];
-            Some((labels, f64::from(read(counts)?)))
+            (labels, f64::from(read(counts)))
         });
         spec.with(samples.collect())
     };
     vec![
-        gauge(catalog::APP_REPLICAS, |counts| Some(counts.wanted)),
+        gauge(catalog::APP_REPLICAS, |counts| counts.wanted),
         gauge(catalog::APP_REPLICAS_READY, |counts| counts.ready),
-        gauge(catalog::APP_REPLICAS_AWAITING_DATA, |counts| Some(counts.awaiting_data)),
-        gauge(catalog::APP_ROLLED_BACK, |counts| Some(counts.is_rolled_back.into())),
+        gauge(catalog::APP_REPLICAS_AWAITING_DATA, |counts| counts.awaiting_data),
+        gauge(catalog::APP_ROLLED_BACK, |counts| counts.is_rolled_back.into()),
     ]
 }
 
 /// The numbers of an application's replicas, and the state of its version.
 struct AppFigures {
     wanted: u32,
-    ready: Option<u32>,
+    ready: u32,
     awaiting_data: u32,
     is_rolled_back: bool,
 }
@@ -144,7 +144,7 @@ fn counts(home: &Home) -> BTreeMap<(String, String), AppFigures> {
             let wanted = wanted.saturating_sub(app.count_idle_jobs() + count_added(app));
             let counts = AppFigures {
                 wanted,
-                ready: Some(ready(app)),
+                ready: ready(app),
                 awaiting_data: app.count_awaiting_data(),
                 is_rolled_back: app.rolled_back().is_some(),
             };

@@ -110,17 +110,15 @@ impl Changes {
     }
 }
 
-/// Returns the ready replicas of the member's own applications, by namespace and name; `None` where the health is
-/// unknown. It is empty while the member keeps no change log.
-pub(in crate::acm) fn ready_replicas(member: &Member) -> BTreeMap<(String, String), Option<u32>> {
+/// Returns the ready replicas of the member's own applications whose health is known, by namespace and name. It is
+/// empty while the member keeps no change log.
+pub(in crate::acm) fn ready_replicas(member: &Member) -> BTreeMap<(String, String), u32> {
     let changes = Changes::of(member);
     let log = changes.log();
     let own = log.apps.iter().filter(|row| row.state.home.is_none() && changes.is_kept());
-    own.map(|row| {
-        let ready = (app_health(&row) != AppHealth::Unknown).then_some(row.state.ready);
-        ((row.key.namespace.to_string(), row.key.name.to_string()), ready)
-    })
-    .collect()
+    own.filter(|row| app_health(row) != AppHealth::Unknown)
+        .map(|row| ((row.key.namespace.to_string(), row.key.name.to_string()), row.state.ready))
+        .collect()
 }
 
 /// Returns the metrics of a member's change log, with the health of its own applications.

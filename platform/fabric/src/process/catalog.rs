@@ -125,7 +125,7 @@ catalog! {
     APP_REPLICAS: Gauge "app_replicas" ["app_namespace", "app"], "homes",
         "Desired replicas of an application, without jobs that have finished or wait for their time.";
     APP_REPLICAS_READY: Gauge "app_replicas_ready" ["app_namespace", "app"], "homes",
-        "Ready replicas of an application. Absent while its health is unknown.";
+        "Ready replicas of an application. While its health is unknown, those last reported as ready.";
     APP_REPLICAS_AWAITING_DATA: Gauge "app_replicas_awaiting_data" ["app_namespace", "app"], "homes",
         "Replicas that do not run, because the node of their data cannot take them.";
     APP_ROLLED_BACK: Gauge "app_rolled_back" ["app_namespace", "app"], "homes",
