@@ -397,8 +397,14 @@ impl Lead {
         let Some(m) = self.mandates.get(replica) else { return };
         let is_adoptable =
             m.context.demands.adopt_after.is_some() && m.spec.partition == PartitionPolicy::Autonomous;
-        // Only another member with a higher epoch is a new home.
-        if !is_adoptable || home <= m.home || home.owner == m.home.owner {
+        if home <= m.home {
+            return;
+        }
+        if home.owner == m.home.owner {
+            // The announcement of the raised epoch was lost. The home answers a reminder with another.
+            return self.send(home.owner, self.holds_message(replica, m), out);
+        }
+        if !is_adoptable {
             return;
         }
         if m.mandate == mandate {

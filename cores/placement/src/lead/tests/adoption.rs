@@ -123,6 +123,17 @@ fn lead_follows_a_successor_only_if_the_mandates_own_home_names_it() {
 }
 
 #[test]
+fn leader_that_has_missed_a_raised_epoch_asks_its_home_at_the_next_offer_or_recall() {
+    let raised = Epoch { number: EPOCH.number + 2, ..EPOCH };
+    let (mut harness, _) = Harness::placed_adoptable();
+    let recall = M::Recall { epoch: raised, mandate: MandateId(1), replica: replica() };
+    for message in [harness.adoptable_offer(raised, 1, 2), recall] {
+        let sent = harness.receive(HOME, message);
+        assert!(matches!(sent[..], [(HOME, M::Holds { epoch: EPOCH, .. })]), "{sent:?}");
+    }
+}
+
+#[test]
 fn hub_that_takes_an_application_over_becomes_its_home_and_learns_its_assignments() {
     let mut harness = Harness::with_nodes();
     harness.place_replica(PartitionPolicy::Fence);
