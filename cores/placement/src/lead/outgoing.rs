@@ -130,10 +130,9 @@ impl Lead {
         let mut orders = Vec::new();
         self.mandates.for_each_awake(|replica, m| {
             // A job that waits for its time, or has failed, will have no ready copy to wait for.
-            let needs_no_copy = m.recalled || m.needs_no_copy();
+            let is_due = m.is_handing_over() || m.recalled || m.needs_no_copy();
             let Some(outgoing) = &mut m.change.outgoing else { return };
-            let replacement_is_ready = matches!(m.stage, Stage::Held(_)) && is_available(m.placed.run);
-            if (replacement_is_ready || needs_no_copy) && outgoing.next_close <= now {
+            if is_due && outgoing.next_close <= now {
                 outgoing.next_close = now + resend;
                 orders.push((replica.clone(), outgoing.placement));
             }
@@ -158,6 +157,13 @@ impl Lead {
 }
 
 impl Mandate {
+    /// Returns `true` if the replacement is ready, and the outgoing copy has yet to end.
+    pub(super) fn is_handing_over(&self) -> bool {
+        self.change.outgoing.is_some()
+            && matches!(self.stage, Stage::Held(_))
+            && is_available(self.placed.run)
+    }
+
     /// Describes the outgoing copy as the current one again, so that it keeps its ports, sources and resources.
     fn restore_placed(&mut self, outgoing: OutgoingCopy) {
         self.placed.generation = outgoing.generation;

@@ -213,6 +213,9 @@ impl Lead {
         if can_overlap && outdated && self.fits_beside(now, replica, m, p) {
             return ReplaceStep::OverlapOnItsNode;
         }
+        if can_overlap && outdated && self.mandates.of_service(replica).any(|(_, it)| it.is_handing_over()) {
+            return ReplaceStep::Wait(WaitReason::OtherCopyEnds);
+        }
         // A serving copy stops only if there will be room for its successor, if it is preempted, or if its only
         // node is drained.
         let fits_in_place = outdated && self.fits_in_its_place(now, replica, p);

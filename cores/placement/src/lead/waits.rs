@@ -31,6 +31,8 @@ pub(super) enum WaitReason {
     ReadinessUnknown,
     /// Another copy of the service is being moved off a drained node.
     OtherCopyMoves,
+    /// A replaced copy of the service is about to free its node, where the next copy may then start.
+    OtherCopyEnds,
     /// No node of the cluster can take the next copy.
     NoRoomForSuccessor,
     /// The only node that may run the next copy cannot take it, for the filter reason in `obstacle`.
@@ -55,6 +57,7 @@ impl fmt::Display for WaitReason {
             Self::PredecessorRuns => "the copy before this one has not ended",
             Self::ReadinessUnknown => "its node does not know yet whether this copy is ready",
             Self::OtherCopyMoves => "another copy of the service is being moved",
+            Self::OtherCopyEnds => "the old copy of another replica is stopping",
             Self::NoRoomForSuccessor => "no node of its cluster can take the next copy",
             Self::NoRoomAtData { node, obstacle } => {
                 return write!(f, "its data is on node {node}, which cannot take the next copy: {obstacle}");

@@ -197,3 +197,22 @@ fn replaced_copy_that_its_node_has_reported_blocks_only_its_own_ports() {
         assert_eq!(with_host_port(2).run(&mut harness).is_none(), blocks);
     }
 }
+
+#[test]
+fn update_waits_for_the_port_that_a_replaced_sibling_is_about_to_free() {
+    let mut harness = cluster_of(&[1_000, 1_000, 1_000]);
+    let first = with_host_port(1);
+    let second = first.sibling("s", 1);
+    let (freed, token) = first.run(&mut harness).unwrap();
+    let (_, serving) = second.run(&mut harness).unwrap();
+    first.next_version(ReplacePolicy::StopFirst).run(&mut harness).unwrap();
+
+    let mut sent = second.next_version(ReplacePolicy::StopFirst).offer(&mut harness);
+    sent.extend(pass_time(&mut harness, 2_000, &[]));
+    assert!(!super::steps::stopped(&sent).contains(&serving), "{sent:?}");
+
+    let mut sent = harness.send_closed(freed, token, ClosedReason::Stopped);
+    sent.extend(pass_time(&mut harness, 1_000, &[]));
+    assert_eq!(find_reserve(&sent).map(|(node, _)| node), Some(freed));
+    assert!(!super::steps::stopped(&sent).contains(&serving), "{sent:?}");
+}
