@@ -144,6 +144,7 @@ fn schedules_with_manifests_of_regression_seeds_keep_invariants() {
         8_004_479,
         9_401_128,
         9_403_181,
+        17_574_285,
         83_000_771,
         84_001_017,
         84_002_332,

@@ -10,6 +10,7 @@ use codeco_protocol::workload::Workload;
 
 use crate::engine::exemption::Exemption;
 use crate::engine::invariant::{Invariant, Violation, check, check_unless};
+use crate::engine::runtime::Process;
 use crate::generator::is_broken;
 use crate::oracles::{Evidence, Fate, Observation, StopCause};
 use crate::places::{Room, Scene};
@@ -71,7 +72,13 @@ fn check_order(
     let placed = mandate.and_then(|it| it.stage.placement());
     // A leader goes back to an older copy if it has lost the newer one's node, or waited its lease out.
     let may_go_back = process.needs_lease() || history.is_given_up(host, copy);
-    let is_replaced = placed.is_some_and(|it| it.token > token || (may_go_back && it.token != token));
+    // A successor that must move on serves meanwhile, without being the leader's placement.
+    let is_successor = |it: &Process| {
+        let later = it.workload.token;
+        later > token && (later.epoch, later.mandate) == (token.epoch, token.mandate) && it.serves(replica)
+    };
+    let is_replaced = placed.is_some_and(|it| it.token > token || (may_go_back && it.token != token))
+        || processes().any(|(_, it)| is_successor(it));
     let is_decided_by_home = history.is(Fate::Recalled, replica, token.mandate)
         || history.is(Fate::Returned, replica, token.mandate)
         || history.may_update(copy)
