@@ -43,6 +43,14 @@ impl Data {
                 self.last_ready
                     .retain(|_, (_, copy)| copy.replica != *replica || copy.token.mandate == *keep);
             }
+            // Each of two homes has started a copy with data of its own. The one that stays is now the replica.
+            Observation::HomeRecord { record: HomeRecord::Retired { app, .. }, .. } => {
+                let has_rival = |place: &Place, last: &Workload| {
+                    let mut copies = scene.copies_at(place).map(|(_, it)| &it.workload);
+                    copies.any(|it| it.token.epoch != last.token.epoch && has_data(&it.spec))
+                };
+                self.last_ready.retain(|place, (_, last)| place.app != *app || !has_rival(place, last));
+            }
             // A version without volumes may go anywhere, and a later one with volumes begins there.
             Observation::HomeRecord { record: HomeRecord::Mandated { replica, .. }, .. }
                 if scene.service_of(replica).is_some_and(|service| !has_data(&service.spec)) =>
