@@ -36,8 +36,8 @@ pub(crate) enum Exemption {
     /// The run had to leave its node amid faults, or was outdated when a reboot began it anew. Neither a drain nor an
     /// update waits for a copy that has long seemed unready.
     SeemedUnready,
-    /// The oracle cannot tell whether a node meets the service's `ASSURED` channel or energy limit, or the spread
-    /// of a job.
+    /// The oracle cannot tell whether a node meets the service's `ASSURED` channel, the spread of a job with more
+    /// replicas than it allows in one place, or the energy limit of an application whose home is an agent.
     UnjudgedDemand,
     /// The replica waits for its turn in a rollout that has stopped at a replica that fits nowhere, at a failed run or
     /// at an empty group. Going on would exceed the disruption budget, or spread an unproven version.

@@ -83,8 +83,9 @@ impl<S: Scene> Judged<'_, S> {
             let place = Place { app: uid, service: service.name.clone(), spot: *spot };
             standings.push((self.standing(&place)?, place));
         }
-        let unjudged = Exemption::UnjudgedDemand
-            .when(has_unjudged_demands(app, service) || self.has_share_of_earlier_job());
+        let unjudged = Exemption::UnjudgedDemand.when(
+            has_unjudged_demands(app, service) || self.has_share_of_earlier_job() || self.has_unknown_limit(),
+        );
         if unjudged.is_some() {
             self.check_last_orders(false)?;
         } else {
@@ -196,8 +197,8 @@ impl<S: Scene> Judged<'_, S> {
             }
             let accepted = assignment_of(app, &replica).and_then(|held| held.accepted.as_ref());
             let is_behind = accepted.is_none_or(|(generation, ..)| *generation < service.spec.generation);
-            let may_wait =
-                is_behind || (oracles.runs.lacks_node(&replica) && has_unjudged_needs(app, service));
+            let may_lack_node = has_unjudged_needs(app, service) || self.has_unknown_limit();
+            let may_wait = is_behind || (oracles.runs.lacks_node(&replica) && may_lack_node);
             let unjudged = unjudged.filter(|_| may_wait);
             let exemption = unjudged.or(Exemption::StoppedRollout.when(is_behind && is_any_blocked));
             let missed = oracles.runs.owed_at(&replica).filter(|due| Some(*due) <= scene.setup().ended_at);
@@ -391,6 +392,11 @@ impl<S: Scene> Judged<'_, S> {
         let mut mandates =
             (0..self.scene.cluster_count()).flat_map(|cluster| self.outdated_mandates(cluster));
         self.service.spread.per_cluster.is_some() && mandates.any(|mandate| mandate.spec.is_job())
+    }
+
+    /// Returns `true` if an energy limit is a share of only those clusters that an agent, as the home, hears of.
+    fn has_unknown_limit(&self) -> bool {
+        self.app.spec.context.demands.energy_limit_percent.is_some() && self.outlook.cluster.is_some()
     }
 
     /// Returns `true` for a node that the home does not know.

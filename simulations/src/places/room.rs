@@ -15,7 +15,7 @@ use codeco_protocol::usage::Use;
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
 use super::sources::{fresh_spots, has_sources};
-use super::{Place, Scene, Spot, has_claim};
+use super::{Place, Scene, SceneNode, Spot, has_claim};
 use crate::engine::ports::ports_on;
 
 impl<S: Scene> Room for S {}
@@ -168,8 +168,24 @@ pub(crate) trait Room: Scene {
             && meets(node.config.traits.security, demands.security)
             && meets(node.config.traits.compliance, demands.compliance)
             && (!has_claim(&service.spec) || node.has_claim)
+            && self.meets_energy_limit(&node, app)
             && has_sources(self, host, &service.spec, place)
             && self.suits_other_copies(host, service, place)
+    }
+
+    /// Returns `true` if an application would keep its energy limit with all its replicas on nodes like this one.
+    fn meets_energy_limit(&self, node: &SceneNode<'_>, app: &App) -> bool {
+        let Some(percent) = app.spec.context.demands.energy_limit_percent else { return true };
+        let full_load = |node: &SceneNode<'_>| node.config.power.map_or(0, |(_, full)| full.0);
+        let running = self.hosts().filter_map(|host| self.node(host)).filter(|it| it.ledger.is_some());
+        let fleet_power: u64 = running.map(|it| full_load(&it)).sum();
+        let requested = |service: &ServiceSpec| {
+            let overridden = (0..self.cluster_count()).map(|it| self.workload_in(it, service).resources.cpu);
+            let replicas = app.replicas.keys().filter(|(name, _)| *name == service.name).count();
+            overridden.fold(service.spec.resources.cpu, Ord::max).0 * replicas as u64
+        };
+        let cpu: u64 = app.spec.services.iter().map(requested).sum();
+        100 * full_load(node) * cpu <= u64::from(percent) * fleet_power * node.capacity.cpu.0
     }
 
     /// Returns `true` if the other nodes of a copy's cluster try its successor, and all lack the claim. Nodes of
@@ -247,9 +263,13 @@ pub(crate) fn beyond_promises<'a>(entries: impl Iterator<Item = &'a Entry>) -> U
 
 /// Returns `true` if a service has a demand that [`Room::can_run`] does not judge, and may thus wait anywhere.
 pub(crate) fn has_unjudged_demands(app: &App, service: &ServiceSpec) -> bool {
-    let by_place = service.spread.per_cluster.filter(|_| service.spec.each().is_some());
-    let has_spread = by_place.or(service.spread.per_zone).is_some();
-    has_unjudged_needs(app, service) || (service.spec.is_job() && has_spread)
+    let has_rival_places = match service.spec.each() {
+        None => false,
+        Some(Each::Cluster) => !service.spec.count_overrides().is_empty(),
+        Some(Each::Node | Each::Source) => true,
+    };
+    has_unjudged_needs(app, service)
+        || (service.spec.is_job() && service.spread.per_cluster.is_some() && has_rival_places)
 }
 
 /// Like [`has_unjudged_demands`], for a replica that a cluster has accepted.
@@ -257,6 +277,5 @@ pub(super) fn has_unjudged_needs(app: &App, service: &ServiceSpec) -> bool {
     let context = &app.spec.context;
     let exceeds = |limit: u32| app.wanted(service).count() > limit as usize;
     context.channels.iter().any(|channel| channel.assured && channel.other_end(&service.name).is_some())
-        || context.demands.energy_limit_percent.is_some()
         || (service.spec.is_job() && service.spread.per_zone.is_some_and(exceeds))
 }
