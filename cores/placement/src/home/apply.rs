@@ -302,7 +302,6 @@ impl Home {
         is_surplus
             || replica.pin.as_ref().is_some_and(|pin| pin.excludes(held))
             || (app.source_of(key).is_some() && self.is_left_out_by_override(app, service, &held.cluster))
-            || self.is_move_abandoned(app, key, held)
             // A finished job can leave a drained cluster without finding another one.
             || (self.drained.contains(&held.cluster) && app.has_finished(service, *index))
             // It has no use for a copy in a lost cluster, whose lead may never report one.

@@ -216,9 +216,6 @@ impl Home {
             .is_some_and(|r| r.lost.iter().any(|l| l.id == mandate));
         let key = (replica.service.clone(), replica.index);
         let current = app.replicas.get(&key).and_then(|entry| entry.mandate.as_ref()).filter(|_| !is_lost);
-        if current.is_some_and(|held| self.is_move_abandoned(app, &key, held)) {
-            return;
-        }
         // A rollback may lead to `fence` too, and then waits like any such version.
         let rollback = current
             .filter(|_| self.may_run_unleased(app, replica).is_none())

@@ -72,16 +72,6 @@ impl Home {
         entry.lost.iter().any(|held| !held.recalling && self.is_left_behind(held))
     }
 
-    /// Returns `true` for a successor whose service has become `fence` during the move. It must not start
-    /// beside the old copy, so it is recalled and the move begins anew.
-    pub(super) fn is_move_abandoned(&self, app: &App, key: &(ServiceName, u32), held: &HomeMandate) -> bool {
-        app.replicas.get(key).is_some_and(|entry| {
-            self.is_moving_out(entry)
-                && entry.mandate.as_ref().is_some_and(|current| current.id == held.id)
-                && app.partition(&key.0) == PartitionPolicy::Fence
-        })
-    }
-
     /// Returns `true` for a picked replica that must move to another cluster, or one that follows its source. Bids are
     /// requested before its mandate is recalled.
     pub(super) fn wants_to_migrate(&self, app: &App, key: &(ServiceName, u32)) -> bool {

@@ -57,7 +57,7 @@ impl Fixture {
         )
     }
 
-    fn hand_back(&mut self, lead: MemberId, mandate: u64) -> Vec<(MemberId, M)> {
+    pub(super) fn hand_back(&mut self, lead: MemberId, mandate: u64) -> Vec<(MemberId, M)> {
         let term = term(self.terms[&lead], lead);
         let epoch = Epoch { number: 1, owner: HOME };
         self.receive(lead, M::Returned { term, epoch, mandate: MandateId(mandate), replica: replica(0) })
@@ -348,7 +348,7 @@ fn home_snapshot_equals_its_journal_after_loss_and_reconciliation() {
 }
 
 /// Returns the recipient and the generation of each offer.
-fn offered_generations(sent: &[(MemberId, M)]) -> Vec<(MemberId, u64)> {
+pub(super) fn offered_generations(sent: &[(MemberId, M)]) -> Vec<(MemberId, u64)> {
     let generation = |(to, message): &(MemberId, M)| match message.plain() {
         M::Offer { spec, .. } => Some((*to, spec.generation)),
         _ => None,

@@ -2,7 +2,7 @@
 
 use codeco_protocol::api::OnReconnect::KeepOriginal;
 
-use super::contact::{in_the_east, spec};
+use super::contact::{in_the_east, offered_generations, spec};
 use super::*;
 
 /// Drains the east, lets the west win the bids, and returns the messages that follow.
@@ -22,11 +22,20 @@ fn autonomous_replica_leaves_a_drained_cluster_only_once_its_successor_serves() 
 }
 
 #[test]
-fn successor_is_recalled_if_the_service_becomes_fence_during_the_move() {
+fn change_to_fence_waits_for_a_move_instead_of_stopping_the_successor() {
     let mut fixture = in_the_east(PartitionPolicy::Autonomous, KeepOriginal);
     drain_to_the_west(&mut fixture);
-    fixture.apply(spec(PartitionPolicy::Fence, KeepOriginal));
-    assert_eq!(fixture.recalls_after(Micros::from_secs(1)), [(WEST, MandateId(2))]);
+    let mut sent = fixture.apply(spec(PartitionPolicy::Fence, KeepOriginal));
+    sent.extend(fixture.advance(Micros::from_secs(1)));
+    assert!(offered_generations(&sent).contains(&(WEST, KEEP_VERSION)), "{sent:?}");
+    assert!(offered_generations(&sent).iter().all(|(_, generation)| *generation == KEEP_VERSION));
+    fixture.report_ready(WEST, 2, 1);
+    assert_eq!(fixture.recalls_after(Micros::from_secs(1)), []);
+
+    fixture.report_ready(EAST, 1, 1);
+    assert_eq!(fixture.recalls_after(Micros::from_secs(1)), [(EAST, MandateId(1))]);
+    let sent = [fixture.hand_back(EAST, 1), fixture.advance(Micros::from_secs(2))].concat();
+    assert!(offered_generations(&sent).contains(&(WEST, 2)), "{sent:?}");
 }
 
 #[test]
