@@ -181,7 +181,8 @@ pub(crate) trait Room: Scene {
         let fleet_power: u64 = running.map(|it| full_load(&it)).sum();
         let requested = |service: &ServiceSpec| {
             let overridden = (0..self.cluster_count()).map(|it| self.workload_in(it, service).resources.cpu);
-            let replicas = app.replicas.keys().filter(|(name, _)| *name == service.name).count();
+            let listed = app.replicas.keys().filter(|(name, _)| *name == service.name).count();
+            let replicas = listed.max(self.wanted_spots(app.spec.context.uid, service).len());
             overridden.fold(service.spec.resources.cpu, Ord::max).0 * replicas as u64
         };
         let cpu: u64 = app.spec.services.iter().map(requested).sum();
