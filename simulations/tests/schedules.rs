@@ -145,6 +145,8 @@ fn schedules_with_manifests_of_regression_seeds_keep_invariants() {
         9_401_128,
         9_403_181,
         17_574_285,
+        17_591_046,
+        17_598_200,
         83_000_771,
         84_001_017,
         84_002_332,

@@ -12,7 +12,7 @@ use codeco_protocol::objects::Need;
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use super::room::{has_unjudged_demands, has_unjudged_needs};
-use super::sources::{has_further_sources, has_sources};
+use super::sources::{has_sources, has_sources_beside};
 use super::{Place, Room, Scene, Spot, has_data};
 use crate::engine::exemption::Exemption;
 use crate::engine::invariant::{Invariant, Violation, check, check_unless};
@@ -329,15 +329,21 @@ impl<S: Scene> Judged<'_, S> {
             return Ok(if copies.len() == wanted { Standing::Settled } else { Standing::Unsettled });
         }
         // `can_run` does not count the copies of the place itself, so only a node without one is sure to have room.
-        let is_spare = |host| {
-            copies.iter().all(|(own, _)| *own != host)
-                && scene.can_run(host, app, service, place)
-                && (copies.len() >= wanted || has_further_sources(scene, host, &service.spec, place))
+        let is_spare = |host: &usize| {
+            copies.iter().all(|(own, _)| own != host) && scene.can_run(*host, app, service, place)
         };
+        // A next copy gets an exclusive source only from the copy that it replaces, if any.
+        let has_node = |replaced: Option<&Workload>| {
+            let is_rival = |_, other: &Workload| Some(other) != replaced;
+            let mut spare = scene.hosts().filter(is_spare);
+            spare.any(|host| has_sources_beside(scene, host, &service.spec, place.spot, is_rival))
+        };
+        let mut outdated = copies.iter().filter(|copy| !is_current(copy));
         let has_room = service.spread.per_cluster.or(service.spread.per_zone).is_none()
             && service.max_unavailable > 0
             && !self.outlook.has_unheard_rival
-            && scene.hosts().any(is_spare);
+            && (copies.len() >= wanted || has_node(None))
+            && outdated.all(|(_, process)| has_node(Some(&process.workload)));
         Ok(match copies.len() {
             _ if !has_room => Standing::Blocked,
             present if present < wanted => Standing::Missing,

@@ -39,17 +39,8 @@ pub(super) fn has_sources(
     has_sources_beside(scene, host, spec, place.spot, |other, copy| scene.place_of(other, copy) != *place)
 }
 
-/// Like [`has_sources`], for a further copy of a place: those that it has already keep their sources.
-pub(super) fn has_further_sources(
-    scene: &(impl Scene + ?Sized),
-    host: usize,
-    spec: &WorkloadSpec,
-    place: &Place,
-) -> bool {
-    has_sources_beside(scene, host, spec, place.spot, |_, _| true)
-}
-
-fn has_sources_beside(
+/// Like [`has_sources`], if just the copies that are rivals keep their sources.
+pub(super) fn has_sources_beside(
     scene: &(impl Scene + ?Sized),
     host: usize,
     spec: &WorkloadSpec,
