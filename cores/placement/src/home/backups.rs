@@ -158,9 +158,11 @@ impl Home {
                     self.note_former_home(app, from, out);
                     return;
                 }
-                self.introduce_hubs(app, epoch, &records, out);
-                if self.was_dropped(app, epoch) || self.defend_backup(app, epoch, &records, out) {
-                    return;
+                if self.was_dropped(app, epoch)
+                    || self.backups.get(&app).is_some_and(|stored| stored.epoch > epoch)
+                    || self.defend_backup(app, epoch, &records, out)
+                {
+                    return self.introduce_homes(app, epoch, &records, out);
                 }
                 let stored_version = self.backups.get(&app).map(|backup| (backup.epoch, backup.revision));
                 if stored_version.is_none_or(|version| version < (epoch, revision))
@@ -239,7 +241,7 @@ impl Home {
                     self.record(HomeRecord::BackupDropped { app }, out);
                 }
                 self.note_dropped(app, epoch);
-                self.tell_former_hub(app, epoch, out);
+                self.tell_former_home(app, epoch, out);
                 // The revision `u64::MAX` means that there is no backup.
                 let message = M::BackupStored { app, epoch, revision: u64::MAX };
                 out.push(HomeOutput::Send { to: from, message });

@@ -176,8 +176,12 @@ impl Home {
         answer: BackupAnswer,
         out: &mut Vec<HomeOutput>,
     ) {
-        if let BackupAnswer::Stored(records) = &answer {
-            self.meet_hub_through(from, uid, records, out);
+        // Another home's backup is no answer to an inquiry.
+        if let BackupAnswer::Stored(records) = &answer
+            && let Some(other) = App::from_backup(uid, records).filter(|it| it.epoch.owner != self.config.id)
+        {
+            out.extend(self.discarded_deletion(uid, records));
+            return self.meet_through(from, &other, out);
         }
         let local = self.apps.get(&uid);
         let awaits_sender =

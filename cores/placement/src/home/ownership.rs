@@ -173,32 +173,33 @@ impl Home {
         self.meet(uid, &other, self.peers.overview.hubs.contains(&epoch.owner), out);
     }
 
-    /// Passes the backups of two hubs that both have an application to each other, as their standby. Hubs do not
-    /// connect to each other, so they would never meet.
-    pub(super) fn introduce_hubs(
+    /// Passes the backups of two homes to each other, as a standby that keeps only one of them. Hubs do not connect to
+    /// each other, and agents of different clusters need not, so they might never meet.
+    pub(super) fn introduce_homes(
         &self,
         app: AppUid,
         epoch: Epoch,
         records: &Opaque,
         out: &mut Vec<HomeOutput>,
     ) {
-        if let Some(stored) = self.backup_of_later_hub(app, epoch) {
+        if let Some(stored) = self.backup_of_unconnected_home(app, epoch.owner) {
             out.push(backup_reply(epoch.owner, app, &stored.records));
             out.push(backup_reply(stored.epoch.owner, app, records));
         }
     }
 
-    /// Passes a successor's backup to a former hub that asks for its own to be dropped, as the standby of both.
-    pub(super) fn tell_former_hub(&self, app: AppUid, epoch: Epoch, out: &mut Vec<HomeOutput>) {
-        if let Some(stored) = self.backup_of_later_hub(app, epoch) {
+    /// Passes a successor's backup to a former home that asks for its own to be dropped, as the standby of both.
+    pub(super) fn tell_former_home(&self, app: AppUid, epoch: Epoch, out: &mut Vec<HomeOutput>) {
+        if let Some(stored) = self.backup_of_unconnected_home(app, epoch.owner).filter(|it| it.epoch > epoch)
+        {
             out.push(backup_reply(epoch.owner, app, &stored.records));
         }
     }
 
-    fn backup_of_later_hub(&self, app: AppUid, epoch: Epoch) -> Option<&AppBackup> {
-        let stored = self.backups.get(&app).filter(|it| it.epoch > epoch && it.epoch.owner != epoch.owner)?;
-        let is_hub = |home| self.peers.overview.hubs.contains(home);
-        (is_hub(&stored.epoch.owner) && is_hub(&epoch.owner)).then_some(stored)
+    /// Returns the stored backup if it is from a home that `home` may have no connection to.
+    fn backup_of_unconnected_home(&self, app: AppUid, home: MemberId) -> Option<&AppBackup> {
+        let is_hub = |member| self.peers.overview.hubs.contains(&member);
+        self.backups.get(&app).filter(|it| it.epoch.owner != home && is_hub(it.epoch.owner) == is_hub(home))
     }
 
     /// Returns the event for a deletion that this home has completed, if another home's backup shows that the
@@ -214,23 +215,18 @@ impl Home {
         Some(HomeOutput::Note(HomeNote::ChangeConflict { app, name, kept, discarded: deleted.owner }))
     }
 
-    /// Handles another hub's backup that a standby has passed on. One of the two must have taken over from the other.
-    pub(super) fn meet_hub_through(
-        &mut self,
-        standby: MemberId,
-        uid: AppUid,
-        records: &[u8],
-        out: &mut Vec<HomeOutput>,
-    ) {
-        out.extend(self.discarded_deletion(uid, records));
+    /// Handles another home's backup that a standby has passed on.
+    pub(super) fn meet_through(&mut self, standby: MemberId, other: &App, out: &mut Vec<HomeOutput>) {
+        let uid = other.spec.context.uid;
         let Some(local) = self.app(uid).filter(|app| app.backup_recipients.contains(&standby)) else {
             return;
         };
-        let Some(other) = App::from_backup(uid, records).filter(|it| it.epoch.owner != self.config.id) else {
-            return;
-        };
-        if other.former_home == Some(self.config.id) || local.former_home == Some(other.epoch.owner) {
-            self.meet(uid, &other, true, out);
+        let home = other.epoch.owner;
+        if local.possible_adopters.contains_key(&home) {
+            self.meet(uid, other, self.peers.overview.hubs.contains(&home), out);
+        } else if other.former_home == Some(self.config.id) || local.former_home == Some(home) {
+            // Without an adoption, one of the two is a hub that has taken over from the other.
+            self.meet(uid, other, true, out);
         }
     }
 

@@ -7,7 +7,8 @@ use super::*;
 const APP: AppUid = AppUid(1);
 const ALL: &[usize] = &[0, 1, 2];
 
-struct Members(Vec<Fixture>);
+/// The members, and two of them that have no connection to each other.
+struct Members(Vec<Fixture>, Option<[usize; 2]>);
 
 fn id(member: usize) -> MemberId {
     MemberId(20 + member as u128)
@@ -19,7 +20,7 @@ fn version(number: u32) -> AppSpec {
 
 impl Members {
     fn new() -> Self {
-        let mut members = Self((0..4).map(|member| Fixture::for_member(id(member), vec![])).collect());
+        let mut members = Self((0..4).map(|member| Fixture::for_member(id(member), vec![])).collect(), None);
         members.apply(0, version(1), 0);
         members.run(ALL);
         members
@@ -54,7 +55,9 @@ impl Members {
 
     fn deliver(&mut self, from: usize, sent: Vec<(MemberId, M)>, connected: &[usize]) {
         for (to, message) in sent {
-            if let Some(to) = connected.iter().copied().find(|member| id(*member) == to) {
+            if let Some(to) = connected.iter().copied().find(|member| id(*member) == to)
+                && ![Some([from, to]), Some([to, from])].contains(&self.1)
+            {
                 let answers = self.0[to].receive_backup_message(id(from), message);
                 self.deliver(to, answers, connected);
             }
@@ -231,6 +234,20 @@ fn winner_of_two_adopters_still_connects_to_the_first_home() {
         assert_eq!(members.0[winner].home.awaited_members(), [id(0), id(3 - winner)].into());
         members.run(ALL);
         assert_eq!(members.homes(ALL), [(0, 3)]);
+    }
+}
+
+#[test]
+fn two_adopters_without_a_connection_meet_through_a_standby() {
+    for winner in [1, 2] {
+        let mut members = Members::split();
+        members.run(&[2]);
+        members.apply(winner, version(2), 10);
+        members.run(&[winner, 3]);
+
+        members.1 = Some([1, 2]);
+        members.run(&[1, 2, 3]);
+        assert_eq!(members.homes(&[1, 2, 3]), [(winner, 2)]);
     }
 }
 
