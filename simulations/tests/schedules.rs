@@ -147,6 +147,7 @@ fn schedules_with_manifests_of_regression_seeds_keep_invariants() {
         17_574_285,
         17_591_046,
         17_598_200,
+        17_626_813,
         83_000_771,
         84_001_017,
         84_002_332,

@@ -122,7 +122,7 @@ impl Elector {
             answers: leadership.followers.get(&voter.member).is_some_and(|follower| {
                 follower.incarnation == Some(voter.incarnation) && follower.bound_until > now
             }),
-            is_caught_up: leadership.quorum.stored_by(*voter) >= leadership.quorum.committed(),
+            is_caught_up: leadership.quorum.stored_by(*voter) >= Some(leadership.quorum.last().sequence),
             is_present: present.contains(&voter.member),
             is_lost: is_lost(&voter),
         };

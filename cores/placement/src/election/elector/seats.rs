@@ -13,7 +13,7 @@ pub(super) struct Seat {
     pub(super) standing: Standing,
     /// True if its vote binds it now.
     pub(super) answers: bool,
-    /// True if it has stored every committed record.
+    /// True if it has stored every record, also one that is not committed because too many voters have just failed.
     pub(super) is_caught_up: bool,
     /// True if its node has reported and is neither lost nor gone.
     pub(super) is_present: bool,
@@ -92,7 +92,9 @@ impl Seats {
         }
         // The majority still rests on a voter that is gone, so one that is absent makes way first.
         if self.has_gone_voter() && ready.is_none() {
-            return silent.find(|seat| !seat.is_present).map(Step::Remove);
+            return silent
+                .find(|seat| !seat.is_present && self.keeps_majority_without(seat))
+                .map(Step::Remove);
         }
         if self.count() < self.target || self.others.iter().any(|seat| seat.is_lost) {
             return None;

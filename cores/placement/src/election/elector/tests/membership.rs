@@ -122,6 +122,26 @@ fn unreachable_voter_is_removed_right_after_its_replacement_is_added() {
 }
 
 #[test]
+fn forgotten_voter_stays_if_the_other_has_failed_just_before() {
+    let mut net = Net::led_by_first();
+    net.run_with_nodes(&[Staying; 3]);
+    net.cut_off.push(id(3));
+    net.run_with_nodes(&[Staying; 2]);
+
+    net.cut_off.push(id(2));
+    let (now, mut out) = (net.now, Vec::new());
+    let leader = net.electors.get_mut(&id(1)).unwrap();
+    leader.command(now, &mut out, |lead, now, out| lead.forget(now, id(3), true, out)).unwrap().unwrap();
+    net.apply_outputs(id(1), out);
+    net.advance(Micros::from_secs(1));
+    assert_eq!(net.changes(), []);
+
+    net.cut_off = vec![id(2)];
+    net.advance(Micros::from_secs(5));
+    assert_eq!(net.leads().len(), 1);
+}
+
+#[test]
 fn vote_of_a_cordoned_node_moves_to_an_open_one_with_an_event() {
     let mut net = Net::led_by_first();
     net.join(4, 4);
