@@ -206,12 +206,12 @@ impl Home {
         let undropped = strays
             .filter(|stray| self.pending_backup_deletions.contains_key(stray))
             .map(|(_, member)| member);
+        // An agent hears few members of other clusters, so gossip may never tell it that a standby or a home is back.
         let changed = self.index.with_outdated_adopter.iter().filter_map(|uid| self.app(*uid));
         let outdated = changed
             .filter(|app| !app.deleting && Rule::NewestBackupPrevails.is_enabled())
             .flat_map(App::outdated_adopters)
-            .filter(|member| *member != self.config.id && self.peers.overview.alive.contains(member));
-        // An agent hears few members of other clusters, so gossip may never tell a standby that its home is back.
+            .filter(|member| *member != self.config.id && !self.peers.overview.forgotten.contains(member));
         let backups = self.backups.values().take_while(|_| !self.peers.silent_homes.is_empty());
         let adoptable = backups.filter(|backup| backup.adoption.after.is_some());
         let missed = adoptable.map(|backup| backup.epoch.owner).filter(|home| {

@@ -186,9 +186,10 @@ fn home_connects_to_a_former_standby_only_until_it_has_the_change() {
     members.run(&[0, 1, 3]);
     members.apply(0, version(2), 10);
     members.run(&[0, 1, 3]);
-    assert_eq!(members.0[0].home.awaited_members(), [].into(), "it is down");
-    members.0[0].feed_peers(&[id(1), id(2), id(3)], &[]);
-    assert_eq!(members.0[0].home.awaited_members(), [id(2)].into());
+    assert_eq!(members.0[0].home.awaited_members(), [id(2)].into(), "gossip need not tell of its return");
+    members.0[0]
+        .feed(HomeInput::Peers(PeerOverview { forgotten: [id(2)].into(), ..PeerOverview::default() }));
+    assert_eq!(members.0[0].home.awaited_members(), [].into());
     members.run(&[0, 1, 2, 3]);
     assert_eq!(members.0[0].home.awaited_members(), [].into());
 }
