@@ -16,3 +16,4 @@ mod scale;
 mod schedules;
 mod usecases;
 mod waves;
+mod wording;

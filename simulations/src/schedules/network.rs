@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use codeco_protocol::messages::ControlMessage;
+
 /// The network's fault rates for one seed, during the fault phase.
 #[derive(Debug, Clone, Copy)]
 struct FaultRates {
@@ -17,6 +19,8 @@ struct FaultRates {
 pub(crate) struct Network {
     rates: FaultRates,
     cuts: BTreeSet<(usize, usize)>,
+    /// Changes every message on its way.
+    pub(crate) rewrite: fn(ControlMessage) -> ControlMessage,
 }
 
 /// The network's treatment of one message.
@@ -37,7 +41,7 @@ impl Network {
             hold_up: rng.f64() * rng.f64() * 0.05,
             delay_max: rng.u64(1_000..120_000),
         };
-        Self { rates, cuts: BTreeSet::new() }
+        Self { rates, cuts: BTreeSet::new(), rewrite: std::convert::identity }
     }
 
     /// Ends the faults: from now on every message arrives once and promptly.

@@ -4,6 +4,8 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use codeco_protocol::messages::ControlMessage;
+
 use crate::engine::invariant::{Invariant, Violation};
 use crate::engine::log::{EventLog, fold};
 use crate::engine::tally::Tally;
@@ -43,7 +45,7 @@ impl Draw {
     /// # Errors
     /// [`Failure`] with the violated invariant and the last events.
     pub fn run(self, seed: u64, trace: bool) -> Result<Outcome, Box<Failure>> {
-        run_with(self, seed, EventLog::new(trace))
+        run_in(World::new(self, seed, EventLog::new(trace)), seed)
     }
 
     /// Like [`Draw::run`], but faster because it formats no log text. A failure thus has no last events.
@@ -51,7 +53,21 @@ impl Draw {
     /// # Errors
     /// [`Failure`] with the violated invariant.
     pub fn search(self, seed: u64) -> Result<Outcome, Box<Failure>> {
-        run_with(self, seed, EventLog::without_text())
+        self.search_rewriting(seed, std::convert::identity)
+    }
+
+    /// Like [`Draw::search`], on a network that passes every message through `rewrite`.
+    ///
+    /// # Errors
+    /// [`Failure`] with the violated invariant.
+    pub fn search_rewriting(
+        self,
+        seed: u64,
+        rewrite: fn(ControlMessage) -> ControlMessage,
+    ) -> Result<Outcome, Box<Failure>> {
+        let mut world = World::new(self, seed, EventLog::without_text());
+        world.network.rewrite = rewrite;
+        run_in(world, seed)
     }
 
     /// Returns the command that replays this family's schedule of `seed`.
@@ -92,8 +108,8 @@ pub struct Failure {
     pub tail: Vec<String>,
 }
 
-fn run_with(draw: Draw, seed: u64, log: EventLog) -> Result<Outcome, Box<Failure>> {
-    let mut world = World::new(draw, seed, log);
+fn run_in(mut world: World, seed: u64) -> Result<Outcome, Box<Failure>> {
+    let draw = world.draw;
     world.draw_failovers(seed);
     match draw {
         Draw::Workloads => world.prepare_chore(Chore::for_seed(seed)),

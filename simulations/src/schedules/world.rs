@@ -190,7 +190,8 @@ impl World {
         self.counts.lost += u64::from(plan.arrivals.is_empty() && !plan.cut);
         self.counts.repeated += plan.arrivals.len().saturating_sub(1) as u64;
         for delay in plan.arrivals {
-            self.after(delay, Event::Deliver { from: sender, to, message: message.clone() });
+            let message = (self.network.rewrite)(message.clone());
+            self.after(delay, Event::Deliver { from: sender, to, message });
         }
     }
 
