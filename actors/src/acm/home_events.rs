@@ -106,8 +106,9 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
         }
         HomeNote::DeletionWaits(uid, name, members) => {
             let message = format!(
-                "every cluster has given back its replicas, but members that could adopt it have yet to learn \
-                 of its deletion: {}; if they are gone for good, run `codeco node forget`",
+                "its replicas have stopped, but members that could adopt it have yet to learn \
+                 of its deletion: {}. The deletion completes when they reconnect. Only for a node that is gone for \
+                 good, run `codeco node forget`",
                 members.into_iter().map(name_of).collect::<Vec<_>>().join(", ")
             );
             app(Warning, "DeletionWaits", uid, &name, message);
