@@ -199,6 +199,8 @@ pub mod numbers {
         FALLBACK_MANIFEST = 1304;
         /// Field of a copy's fact: [`crate::workload::NextCopy`].
         NEXT_COPY = 1305;
+        /// Kind of record of an application in a list for another member: [`crate::workload::UnplacedReplicas`].
+        UNPLACED_REPLICAS = 1306;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

@@ -204,6 +204,28 @@ pub struct Workload {
     pub spec: WorkloadSpec,
 }
 
+/// The replicas of a service that have no cluster for one reason. A home lists them for other members, and never
+/// stores them.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct UnplacedReplicas {
+    /// The name of the service.
+    #[prost(string, tag = "1")]
+    pub service: String,
+    /// The indices of the replicas.
+    #[prost(uint32, repeated, tag = "2")]
+    pub indices: Vec<u32>,
+    /// The name of a [`crate::api::StatusReason`].
+    #[prost(string, tag = "3")]
+    pub reason: String,
+    /// The evidence, which is only shown to users.
+    #[prost(string, tag = "4")]
+    pub message: String,
+}
+
+impl crate::extension::Content for UnplacedReplicas {
+    const NUMBER: u16 = crate::extension::numbers::UNPLACED_REPLICAS;
+}
+
 /// The version of a service that served before its unfinished rollout. Its key in the journal is the service's name.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 #[prost(skip_debug)]

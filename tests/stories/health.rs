@@ -1,16 +1,21 @@
 //! Every view shows the same health and the same problems, in each state, with the hub and without it.
 
 use std::collections::BTreeSet;
+use std::process::Command;
 
+use codeco_console::kubernetes::Cluster;
 use codeco_console::local::{self, Api, RuntimeKind};
 use codeco_protocol::demands::CLUSTER_LABEL;
-use codeco_tests::{Story, story};
+use codeco_tests::{ClosedPort, KUBERNETES, Story, cluster, program, story};
 use serde_json::{Value, json};
 
-use crate::stage::{CommandOutput, Stage, scripts, until};
+use crate::stage::{CommandOutput, Stage, codeco, scripts, until};
+use crate::terminal::Terminal;
 
-pub(crate) const STORIES: &[Story] =
-    &[story!(all_views_agree_on_every_state_with_and_without_the_hub, members: 7).on_every_change()];
+pub(crate) const STORIES: &[Story] = &[
+    story!(all_views_agree_on_every_state_with_and_without_the_hub, members: 7).on_every_change(),
+    story!(condition_healthy_agrees_with_all_views_on_every_state, members: 10).needs(&KUBERNETES),
+];
 
 const SERVES: &str = "exec sleep 999";
 const CRASHES: &str = "echo cannot open the database; exit 1";
@@ -32,7 +37,7 @@ const STATES: [(&str, State, Option<State>); 14] = [
     ("lost-site", ("Unknown", "Unknown", &["ClusterUnreachable"]), None),
     ("no-label", ("Degraded", "Degraded", &["NoMatchingNode"]), Some(HOME_UNREACHABLE)),
     ("rolled-back", ("Running", "Healthy", &["RolledBack"]), None),
-    ("scheduled", ("Scheduled", "Healthy", &[]), Some(HOME_UNREACHABLE)),
+    ("scheduled", ("Scheduled", "Healthy", &[]), None),
     ("soaking", ("Progressing", "Progressing", &[]), Some(HEALTHY)),
     ("stopped-rollout", ("Failed", "Failed", &["RolloutStopped"]), None),
     ("too-big", ("Degraded", "Degraded", &["InsufficientCapacity"]), Some(HOME_UNREACHABLE)),
@@ -47,16 +52,19 @@ fn app(name: &str, script: &str, node: &str, rules: &Value) -> Value {
     scripts(name, &[("web", script, json!({}))], &placement)
 }
 
-fn set_up(stage: &mut Stage) {
+/// Puts the applications into their states, as resources of `kubernetes` if there is one.
+fn set_up(stage: &mut Stage, kubernetes: Option<&Cluster>) {
     let none = json!({});
     let first = |name, script, rules: &Value| app(name, script, "edge-1/node-1", rules);
-    let apply =
-        |stage: &Stage, manifest: &Value| stage.run_with(&["apply", "-f", "-"], &manifest.to_string()).ok();
+    let apply = |stage: &Stage, manifest: &Value| match kubernetes {
+        Some(cluster) => cluster.kubectl(&["apply", "-f", "-"], &manifest.to_string()).unwrap(),
+        None => stage.run_with(&["apply", "-f", "-"], &manifest.to_string()).ok(),
+    };
     let class = json!({
         "apiVersion": "codeco.he-codeco.eu/v1alpha1", "kind": "SourceClass", "metadata": {"name": "camera"},
         "spec": {"usb": {"vendor": "046d", "product": "0825"}, "settle": "1s"},
     });
-    apply(stage, &class);
+    stage.run_with(&["apply", "-f", "-"], &class.to_string()).ok();
     let state = stage.folder().join("fleet");
     let state = state.to_str().unwrap();
     stage.run(&["dev", "plug", "camera/front", "--node", "edge-1/node-1", "--state", state]).ok();
@@ -77,7 +85,15 @@ fn set_up(stage: &mut Stage) {
         app("lost-node", SERVES, "edge-2/node-2", &json!({"each": "node"})),
         app("lost-site", SERVES, "edge-3/node-1", &none),
     ];
-    stage.apply_and_wait(&json!({"apiVersion": "v1", "kind": "List", "items": healthy_at_first}));
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": healthy_at_first});
+    if let Some(cluster) = kubernetes {
+        apply(stage, &list);
+        cluster
+            .kubectl(&["wait", "--for=condition=Healthy", "codecoapp", "--all", "--timeout=5m"], "")
+            .unwrap();
+    } else {
+        stage.apply_and_wait(&list);
+    }
 
     let mut too_big = first("too-big", SERVES, &none);
     too_big["spec"]["codecoapp-msspec"][0]["podspec"]["containers"][0]["resources"] =
@@ -199,13 +215,34 @@ impl Views<'_> {
     }
 }
 
-/// Waits until all views of the hub, or else of the first agent, show the expected states.
-fn await_agreement(stage: &Stage, has_hub: bool, states: [(&str, State); 14]) {
-    let run = |arguments: &[&str]| if has_hub { stage.run(arguments) } else { stage.run_at(0, arguments) };
+/// The member whose views are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Asked {
+    Hub,
+    FirstAgent,
+}
+
+fn check_top(screen: &[String], name: &str, (word, _, reasons): State) -> Result<(), String> {
+    let own = screen.iter().find_map(|line| line.split_once(&format!("default/{name} ")));
+    let cells: Vec<_> = own.map_or("", |(_, cells)| cells).split_whitespace().collect();
+    let expected = (Some(word.to_lowercase()), Some(reasons.first().unwrap_or(&"-")));
+    expect("top", &(cells.first().map(ToString::to_string), cells.last()), &expected)
+        .map_err(|error| format!("{error}:\n{}", screen.join("\n")))
+}
+
+/// Waits until all views of a member show the expected states.
+fn await_agreement(stage: &Stage, asked: Asked, states: [(&str, State); 14]) {
+    let no_hub = ClosedPort::bind();
+    let contexts = if asked == Asked::Hub { stage.contexts() } else { stage.contexts_at(0, &no_hub) };
+    let run = |arguments: &[&str]| codeco(&contexts, arguments, "");
     let json = |arguments: &[&str]| {
         serde_json::from_str(&run(&[arguments, &["-o", "json"]].concat()).stdout).unwrap_or(Value::Null)
     };
-    let api = Api::new(&stage.fleet.access().unwrap(), stage.fleet.apis()[..1].to_vec()).unwrap();
+    let mut access = stage.fleet.access().unwrap();
+    if asked == Asked::FirstAgent {
+        access.server.clone_from(&no_hub.url);
+    }
+    let api = Api::new(&access, stage.fleet.apis()[..1].to_vec()).unwrap();
     let views = until("all lists to agree", || {
         let views = Views {
             run: &run,
@@ -214,7 +251,7 @@ fn await_agreement(stage: &Stage, has_hub: bool, states: [(&str, State); 14]) {
             table: run(&["get", "apps"]).stdout,
             doctor: json(&["doctor"]),
             console: api.request("summary/apps", None)?,
-            metrics: has_hub.then(|| local::get(stage.http("hub"), "/metrics").unwrap().1),
+            metrics: (asked == Asked::Hub).then(|| local::get(stage.http("hub"), "/metrics").unwrap().1),
         };
         let errors = states
             .iter()
@@ -237,8 +274,38 @@ fn await_agreement(stage: &Stage, has_hub: bool, states: [(&str, State); 14]) {
             "{count}"
         );
     }
+    let mut top = Command::new(program());
+    top.args(["top", "--view", "apps"]).env("CODECO_CONFIG", &contexts).env_remove("CODECO_CONTEXT");
+    let mut top = Terminal::run(top);
+    for (name, state) in states {
+        until(name, || check_top(&top.screen(), name, state));
+    }
+    drop(top);
     for (name, state) in states {
         until(name, || views.check_commands(name, state));
+    }
+}
+
+fn condition_healthy_agrees_with_all_views_on_every_state() {
+    let (_folder, cluster) = cluster();
+    let kubeconfig = vec![format!("--kubeconfig={}", cluster.kubeconfig().display()).into()];
+    let mut stage = Stage::with_hub(3, 2, RuntimeKind::Process, Vec::new(), kubeconfig, |fleet| {
+        fleet.play_sources().unwrap();
+    });
+    stage.clusters_ready();
+    set_up(&mut stage, Some(&cluster));
+    await_agreement(&stage, Asked::Hub, STATES.map(|(name, state, _)| (name, state)));
+    for (name, (_, health, _), _) in STATES {
+        let status = match health {
+            "Healthy" => "True",
+            "Unknown" => "Unknown",
+            _ => "False",
+        };
+        let path = r#"jsonpath={.status.conditions[?(@.type=="Healthy")]['status','reason']}"#;
+        until(name, || {
+            let shown = cluster.kubectl(&["get", "codecoapp", name, "-o", path], "").unwrap();
+            expect("the condition Healthy", &shown, &format!("{status} {health}"))
+        });
     }
 }
 
@@ -246,8 +313,10 @@ fn all_views_agree_on_every_state_with_and_without_the_hub() {
     let mut stage =
         Stage::with(3, 2, RuntimeKind::Process, Vec::new(), |fleet| fleet.play_sources().unwrap());
     stage.clusters_ready();
-    set_up(&mut stage);
-    await_agreement(&stage, true, STATES.map(|(name, state, _)| (name, state)));
+    set_up(&mut stage, None);
+    for asked in [Asked::Hub, Asked::FirstAgent] {
+        await_agreement(&stage, asked, STATES.map(|(name, state, _)| (name, state)));
+    }
 
     let last_line = "cannot open the database";
     stage.await_output(&["status"], last_line);
@@ -273,7 +342,7 @@ fn all_views_agree_on_every_state_with_and_without_the_hub() {
     stage.fleet.kill_hub();
     await_agreement(
         &stage,
-        false,
+        Asked::FirstAgent,
         STATES.map(|(name, state, without_hub)| (name, without_hub.unwrap_or(state))),
     );
     let at_agent = stage.run_at(0, &["rollout", "status", "app/stopped-rollout"]);
@@ -287,7 +356,7 @@ fn all_views_agree_on_every_state_with_and_without_the_hub() {
     let unreported: State = ("Degraded", "Degraded", &["NotReported"]);
     await_agreement(
         &stage,
-        true,
+        Asked::Hub,
         STATES.map(|(name, state, _)| (name, if name == "lost-node" { unreported } else { state })),
     );
 }

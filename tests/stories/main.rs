@@ -83,6 +83,7 @@ mod stage;
 mod streams;
 mod summary;
 mod supervision;
+mod terminal;
 mod thanos;
 mod traces;
 mod traffic;

@@ -176,10 +176,14 @@ impl Stage {
 
     /// Runs `codeco` as a user who can reach only that agent's API.
     pub(crate) fn run_at(&self, agent: usize, arguments: &[&str]) -> CommandOutput {
+        let no_hub = ClosedPort::bind();
+        codeco(&self.contexts_at(agent, &no_hub), arguments, "")
+    }
+
+    /// Writes a contexts file with which commands fall back from `no_hub` to an agent.
+    pub(crate) fn contexts_at(&self, agent: usize, no_hub: &ClosedPort) -> PathBuf {
         let access = self.fleet.access().unwrap();
         let api = format!("https://{}", self.fleet.agents()[agent].api());
-        // No hub answers there, so the command falls back to the agent.
-        let no_hub = ClosedPort::bind();
         let context = serde_json::json!({
             "current": "at",
             "contexts": [{"name": "at", "server": no_hub.url, "ca": access.ca, "token": access.token,
@@ -187,7 +191,7 @@ impl Stage {
         });
         let path = self.folder.path().join("at.yaml");
         codeco_transport::identity::write_private(&path, context.to_string().as_bytes()).unwrap();
-        codeco(&path, arguments, "")
+        path
     }
 
     /// Returns the items that a `get` command lists.

@@ -9,6 +9,7 @@ use codeco_protocol::ids::{AppUid, MemberId, Namespace};
 use codeco_protocol::wire::{self, WireMessage};
 
 use super::passing::ask_along;
+use super::unplaced;
 
 /// Size limit of a page.
 const PAGE_BYTES: usize = 768 << 10;
@@ -66,7 +67,7 @@ pub fn page(home: &Home, after: Option<AppUid>, namespaces: &[Namespace]) -> App
     for uid in home.uids_after(after) {
         let owned = home.app(uid).map(|app| PagedApp {
             uid,
-            records: home.records_of(uid),
+            records: [home.records_of(uid), unplaced::records_of(app)].concat(),
             reports: app.reported_copies(),
             keepers: app.keepers().collect(),
         });
@@ -115,6 +116,7 @@ impl PagedApp {
     pub fn app(&self) -> Option<App> {
         let mut app = Home::app_of(self.uid, &self.records, &self.reports)?;
         app.set_keepers(&self.keepers);
+        unplaced::restore(&mut app, &self.records);
         Some(app)
     }
 }

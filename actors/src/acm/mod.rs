@@ -55,6 +55,7 @@ pub mod serve;
 pub mod shared_network;
 mod source_feed;
 mod tree;
+mod unplaced;
 
 pub use passing::passed_requests_metric;
 pub use tree::Acm;

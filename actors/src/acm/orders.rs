@@ -54,7 +54,7 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, Sender, bool)> {
         R::Apps(_) => ("list applications", Person(ApiRole::Viewer), false),
         R::Measure(_) => ("measure", Person(ApiRole::Operator), false),
         R::Channels | R::Runs(..) | R::Usage(..) | R::Profiles { .. } | R::ShareProfiles(_) => return None,
-        R::Changes(_) | R::Endpoints(..) => return None,
+        R::Changes(_) | R::Endpoints(..) | R::ScheduledJobs => return None,
         R::Scalers(_) | R::Scaling(_) => return None,
         R::Federate(_) | R::Models(ModelsRequest::List) => return None,
         R::Models(ModelsRequest::Export(_)) => ("export model", Person(ApiRole::Operator), false),

@@ -40,7 +40,7 @@ pub(super) fn way_to_ask(cluster: &str) -> String {
 fn topic(request: &InspectRequest) -> Topic {
     use InspectRequest as R;
     match request {
-        R::Changes(_) | R::Endpoints(..) => Topic::Placement,
+        R::Changes(_) | R::Endpoints(..) | R::ScheduledJobs => Topic::Placement,
         R::Runs(..) => Topic::Runs,
         R::Apps(_) | R::Parcel(_) => Topic::Applications,
         R::LostNodes | R::Life | R::Actor(ActorRequest::Hubs) => Topic::Members,

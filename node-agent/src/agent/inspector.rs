@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use codeco_actors::acm::answers::answer_lost_nodes;
+use codeco_actors::acm::answers::{answer_lost_nodes, scheduled_jobs};
 use codeco_actors::acm::doctor::check_up;
 use codeco_actors::netma::NetworkMonitor;
 use codeco_actors::swm::Rebalancer;
@@ -66,6 +66,7 @@ impl Inspector for AgentInspector {
             }
             InspectRequest::JudgeNodes(question) => judge_nodes(&self.elector, question).await,
             InspectRequest::LostNodes => answer_lost_nodes(&self.elector).await,
+            InspectRequest::ScheduledJobs => json(&scheduled_jobs(&self.elector).await?, Keep::First),
             InspectRequest::Actors => json(&self.member.actor_views(), Keep::First),
             InspectRequest::Logs { replica, container, tail_bytes } => {
                 self.logs(&replica, container, tail_bytes).await

@@ -1,6 +1,5 @@
 //! `port-forward`, and `exec` with input and a terminal: by role, with the hub and without it.
 
-use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
@@ -10,11 +9,11 @@ use codeco_console::local::RuntimeKind;
 use codeco_tests::{MEASURED_PROCESSES, PYTHON, Story, WAIT_TIMEOUT, processes_mentioning, program, story};
 use codeco_transport::identity::write_private;
 use rustix::process::{Pid, Signal, kill_process};
-use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
-use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
+use rustix::termios::{Winsize, tcsetwinsize};
 use serde_json::json;
 
 use crate::stage::{Stage, scripts, until};
+use crate::terminal::Terminal;
 
 pub(crate) const STORIES: &[Story] = &[
     story!(ports_and_shells_are_reached_by_role_with_and_without_the_hub, members: 3).needs(&PYTHON),
@@ -119,46 +118,6 @@ pub(crate) fn ask(address: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
     Ok(answer)
 }
 
-/// A user's terminal, in which `codeco` runs.
-struct Terminal {
-    master: File,
-    slave: File,
-    codeco: Background,
-    unread: String,
-}
-
-impl Terminal {
-    fn run(mut command: Command) -> Self {
-        let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
-        let master = File::from(openpt(flags).unwrap());
-        unlockpt(&master).unwrap();
-        rustix::io::ioctl_fionbio(&master, true).unwrap();
-        tcsetwinsize(&master, Winsize { ws_row: 31, ws_col: 97, ws_xpixel: 0, ws_ypixel: 0 }).unwrap();
-        let slave = File::from(ioctl_tiocgptpeer(&master, flags).unwrap());
-        let end = || slave.try_clone().unwrap();
-        let codeco = Background(command.stdin(end()).stdout(end()).stderr(end()).spawn().unwrap());
-        Self { master, slave, codeco, unread: String::new() }
-    }
-
-    /// Types `keys`, and waits until `text` is shown.
-    fn expect(&mut self, keys: &str, text: &str) {
-        self.master.write_all(keys.as_bytes()).unwrap();
-        until(&format!("the terminal to show {text:?}"), || {
-            let mut shown = Vec::new();
-            // It ends with the error that nothing more is there.
-            let _ = self.master.read_to_end(&mut shown);
-            self.unread += &String::from_utf8_lossy(&shown);
-            let (_, rest) = self.unread.split_once(text).ok_or_else(|| self.unread.clone())?;
-            self.unread = rest.to_owned();
-            Ok(())
-        });
-    }
-
-    fn is_raw(&self) -> bool {
-        !tcgetattr(&self.slave).unwrap().local_modes.contains(LocalModes::ICANON)
-    }
-}
-
 /// Uses a shell that `command` opens with `exec -it`. A sum shows that a line has run, and was not merely echoed.
 pub(crate) fn use_a_shell(command: Command, tool_prefix: &str) {
     let mut terminal = Terminal::run(command);
@@ -168,7 +127,7 @@ pub(crate) fn use_a_shell(command: Command, tool_prefix: &str) {
             "until [ \"$({tool_prefix}stty size)\" = '{size}' ]; do {tool_prefix}sleep 0.1; done; echo sized $((1+1))\r"
         )
     };
-    terminal.expect(&await_size("31 97"), "sized 2");
+    terminal.expect(&await_size("61 157"), "sized 2");
     tcsetwinsize(&terminal.master, Winsize { ws_row: 40, ws_col: 120, ws_xpixel: 0, ws_ypixel: 0 }).unwrap();
     kill_process(Pid::from_child(&terminal.codeco.0), Signal::WINCH).unwrap();
     terminal.expect(&await_size("40 120"), "sized 2");

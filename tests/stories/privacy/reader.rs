@@ -113,6 +113,7 @@ fn seldom() -> Vec<InspectRequest> {
         R::Rebalance { apply: false, moves: 1 },
         R::Audit("{}".to_owned()),
         R::LostNodes,
+        R::ScheduledJobs,
         R::Trust,
         R::Life,
         R::Rules,

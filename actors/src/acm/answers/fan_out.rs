@@ -197,6 +197,9 @@ impl MemberFleet {
         // A full window ends with its last application; the next one covers the rest.
         let last = found.keys().nth(window.count.saturating_sub(1)).copied().unwrap_or(AppUid(u128::MAX));
         found.retain(|uid, _| *uid <= last);
+        let backups = found.iter_mut().filter(|(_, (_, keeper))| keeper.is_some());
+        self.add_schedule_reports(backups.map(|(uid, (snapshot, _))| (*uid, &mut snapshot.app)).collect())
+            .await;
         let shown = found.values().filter_map(|(snapshot, keeper)| Some((&snapshot.app, keeper.as_deref()?)));
         let mut warnings = Vec::from_iter(backup_warning(&shown.collect::<Vec<_>>()));
         for (id, name, why) in unanswered {

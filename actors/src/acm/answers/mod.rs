@@ -8,6 +8,7 @@
 //! | `referrals` | finding a node, and sending the client there if only it can answer |
 //! | `known_nodes` | the nodes that gossip tells of, and their names |
 //! | `lost_nodes` | the dead nodes that only their lead still knows |
+//! | `schedules` | the scheduled jobs of an unreachable home, as their leaders know them |
 //! | `silence` | warnings about nodes that are missing from an answer |
 //! | `events`, `decisions` | the lists of events and of decisions |
 //! | `feed` | the summary, its past and its stream; the actor that records changes |
@@ -104,6 +105,7 @@ mod restoring;
 mod rules;
 mod runs;
 mod scalers;
+mod schedules;
 mod shared_objects;
 mod silence;
 mod site_report;
@@ -127,4 +129,5 @@ pub use fleet::MemberFleet;
 pub(super) use fleet::error;
 pub use lost_nodes::answer_lost_nodes;
 pub(super) use naming::display_name;
+pub use schedules::{ScheduledJob, scheduled_jobs};
 pub(super) use site_report::{reduce_site_page, site_page};

@@ -28,6 +28,8 @@ const UNREPORTED: Micros = Micros::from_secs(10);
 const PLACING: Micros = Micros::from_secs(30);
 /// Grace period of a copy that starts or stops without any obstacle, which may include pulling an image.
 const STARTING: Micros = Micros::from_secs(180);
+/// Pause between two questions to another home whose rollout is in its last soak.
+const SOAK_POLL: Micros = Micros::from_secs(10);
 
 /// This member's contact with a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +45,7 @@ pub(in crate::acm) enum Hearing {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::acm) enum Origin {
     OwnHome,
-    /// Another home's answer, which lacks the reasons of waits.
+    /// Another home's answer, which lacks the reasons why replacements wait.
     OtherHome,
     /// A backup, because its home is unreachable.
     Backup,
@@ -196,8 +198,13 @@ impl<'a> Assessment<'a> {
         if rest == Micros::ZERO || self.earlier_problems().any(goes_on) {
             return true;
         }
-        self.grace = Some(self.grace.map_or(rest, |shortest| shortest.min(rest)));
+        self.look_again_after(rest);
         false
+    }
+
+    /// Counts the application as progressing, and has it assessed again after `time`.
+    fn look_again_after(&mut self, time: Micros) {
+        self.grace = Some(self.grace.map_or(time, |shortest| shortest.min(time)));
     }
 
     /// Returns `true` if outdated copies of another home serve. Only they tell of its rollout.
@@ -240,6 +247,12 @@ impl<'a> Assessment<'a> {
         }
         if self.circumstances.origin == Origin::Backup && self.is_rolling() && self.problems.is_empty() {
             self.problems.push(problems::unreachable_home(&self.key));
+        }
+        // No copy changes at the end of the last soak, so another home must be asked again.
+        let Circumstances { origin, lineage, .. } = *self.circumstances;
+        let is_soaking = lineage.has_unfinished_waves && !self.is_rolling() && self.problems.is_empty();
+        if origin == Origin::OtherHome && is_soaking {
+            self.look_again_after(SOAK_POLL);
         }
     }
 
@@ -337,7 +350,7 @@ impl<'a> Assessment<'a> {
             (P::Pending, _) if row.cluster.is_none() && origin == Origin::Backup => {
                 return Some(R::HomeUnreachable);
             }
-            // A backup does not tell a job that waits for a node from one that waits for its time.
+            // Its leader has not confirmed that the job waits for its time, and a backup cannot tell.
             (P::Reserving, _) if origin == Origin::Backup && self.view.job_kind(&row.service).is_some() => {
                 return Some(R::HomeUnreachable);
             }
@@ -352,8 +365,10 @@ impl<'a> Assessment<'a> {
             (P::Failed, _) => return failure_of(row),
             (P::Starting, _) if row.restarts > 0 => return failure_of(row),
             (P::Pending, Some(R::Deferred | R::WaitingForWave)) => return None,
-            // Another home does not tell why its replica waits.
-            (P::Pending, _) if origin != Origin::OwnHome && lineage.may_wait.contains(&row.service) => {
+            // A home of 0.3.0 does not tell why its replica waits.
+            (P::Pending, Some(R::Scheduling))
+                if origin != Origin::OwnHome && lineage.may_wait.contains(&row.service) =>
+            {
                 return None;
             }
             (P::Pending, Some(R::Scheduling)) | (P::Reserving, _) => (R::Unschedulable, PLACING),

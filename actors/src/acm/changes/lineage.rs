@@ -18,6 +18,8 @@ pub(in crate::acm) struct Lineage {
     pub(super) restored: Option<u64>,
     /// The services whose newest version has stalled or failed. Backups have this too.
     pub(super) failed_versions: Vec<ServiceName>,
+    /// True if a staged rollout is incomplete, even if every copy is up to date.
+    pub(super) has_unfinished_waves: bool,
     /// The services whose replicas may wait for cleaner electricity.
     pub(super) may_wait: Vec<ServiceName>,
     /// The jobs whose runs end with a failure.
@@ -66,6 +68,7 @@ impl Lineage {
             keeps_workloads,
             restored: if keeps_workloads { None } else { repeated.or_else(|| earlier.find(is_restored)) },
             failed_versions: names(&|service| app.has_failed_version(service)),
+            has_unfinished_waves: app.has_unfinished_waves(),
             may_wait: names(&|service| service.spec.start_within().is_some()),
             jobs: names(&|service| service.spec.is_job() && service.spec.ends_run_on_failure()),
             outdated: rows.iter().filter_map(outdated).collect(),

@@ -11,9 +11,9 @@
 use std::collections::BTreeSet;
 
 use bincode::{Decode, Encode};
-use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace, NodeName, ServiceName};
+use codeco_protocol::ids::{AppName, AppUid, ClusterName, MemberId, Namespace, NodeName, ServiceName};
 use codeco_protocol::messages::{ControlMessage, RunPhase};
-use codeco_protocol::token::{Epoch, Token};
+use codeco_protocol::token::{Epoch, MandateId, Token};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::wire::{Opaque, WireMessage};
 
@@ -363,6 +363,22 @@ impl App {
     pub fn set_keepers(&mut self, members: &[MemberId]) {
         let newest = self.generation;
         self.backup.acked = members.iter().map(|id| (*id, (self.backup.revision, newest))).collect();
+    }
+
+    /// Notes in a backup that a cluster's leader holds a scheduled job, which waits for its next time.
+    pub fn note_awaited_schedule(
+        &mut self,
+        key: &(ServiceName, u32),
+        cluster: &ClusterName,
+        mandate: MandateId,
+        generation: u64,
+    ) {
+        let held = self.replicas.get_mut(key).and_then(|replica| replica.mandate.as_mut());
+        if let Some(held) = held.filter(|held| held.id == mandate && held.cluster == *cluster) {
+            let no_copy = Token { epoch: self.epoch, mandate, ..Token::default() };
+            held.accepted = Some((generation, crate::lead::unknown_node(), no_copy));
+            held.phase = Some(RunPhase::Finished);
+        }
     }
 
     /// Returns the last reported state of each copy.

@@ -89,6 +89,15 @@ impl Mandate {
         self.holds.finished.is_some() || self.has_failed()
     }
 
+    /// Returns `true` if the job waits for its next scheduled time, and its last run has not failed.
+    #[must_use]
+    pub fn awaits_schedule(&self) -> bool {
+        let report = self.reporting.last_report.as_ref();
+        self.spec.schedule().is_some()
+            && !self.recalled
+            && report.is_some_and(|report| report.run == RunPhase::Finished)
+    }
+
     /// Returns `true` if a job without a schedule has failed and is not repeated.
     pub(super) fn has_failed(&self) -> bool {
         self.holds.finished.is_none() && self.spec.run().has_failed && self.spec.schedule().is_none()

@@ -670,7 +670,7 @@ fn is_plain_grant(output: &LeadOutput) -> bool {
     )
 }
 
-fn unknown_node() -> NodeName {
+pub(crate) fn unknown_node() -> NodeName {
     // A constant that is a valid name; `NodeName::new` cannot fail on it.
     NodeName::new("unknown").unwrap_or_else(|_| unreachable!("a literal RFC 1123 label"))
 }

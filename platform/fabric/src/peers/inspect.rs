@@ -194,6 +194,8 @@ pub enum InspectRequest {
     Endpoints(Option<Namespace>, Option<AppName>),
     /// Returns the page of a log that a [`LogSelection`](codeco_protocol::api::LogSelection) in JSON names, as JSON.
     LogPage(ReplicaId, String),
+    /// Asks the leader for the scheduled jobs that wait for their next time, as JSON.
+    ScheduledJobs,
 }
 
 /// A request about the versions of the load model. Each is answered in JSON.
@@ -277,6 +279,7 @@ impl InspectRequest {
                 | Self::Channels
                 | Self::Endpoints(..)
                 | Self::Scalers(_)
+                | Self::ScheduledJobs
                 | Self::Runs(..)
         )
     }

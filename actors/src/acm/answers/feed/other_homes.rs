@@ -169,6 +169,8 @@ impl MemberFleet {
                     newest.insert(uid, app);
                 }
             }
+            self.add_schedule_reports(apps.iter_mut().flatten().map(|(uid, app)| (*uid, app)).collect())
+                .await;
         }
         let origin = if is_complete { Origin::OtherHome } else { Origin::Backup };
         let snapshot = |(uid, app)| AppSnapshot::foreign(uid, app, name.clone(), origin);

@@ -294,3 +294,13 @@ fn app_that_cannot_follow_its_load_is_well_and_needs_attention_since_its_first_p
     assert_eq!(trouble.message, "app a/app-0 cannot be autoscaled: web in east: no series");
     assert_eq!(enter(5, "True", "NoProblem"), []);
 }
+
+#[test]
+fn last_soak_of_another_home_is_progressing() {
+    let mut case = Case::new();
+    case.origin = Origin::OtherHome;
+    case.lineage.has_unfinished_waves = true;
+    assert_eq!(case.enter(2, &[replica(P::Running)]), AppHealth::Changing);
+    case.lineage.has_unfinished_waves = false;
+    assert_eq!(case.enter(3, &[replica(P::Running)]), AppHealth::Well);
+}

@@ -116,6 +116,12 @@ impl App {
         self.waves.runs.contains_key(&service.name)
     }
 
+    /// Like [`Self::is_in_waves`], by the records alone, which is all that another member has.
+    #[must_use]
+    pub fn has_unfinished_waves(&self) -> bool {
+        !self.last_good.is_empty() && policy::has_waves(&self.spec)
+    }
+
     /// Returns `true` while a rollout in waves is incomplete. Its soak, deadlines and windows then need a
     /// pass every second, also if no copy is outdated.
     #[must_use]
