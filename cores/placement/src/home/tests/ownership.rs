@@ -256,9 +256,11 @@ fn two_adopters_without_a_connection_meet_through_a_standby() {
 fn adopter_calls_a_former_home_that_gossip_shows_as_dead_until_it_is_forgotten() {
     let mut members = Members::split();
     let adopter = &mut members.0[1];
-    assert_eq!(adopter.home.awaited_members(), [id(0)].into());
+    // The other standby has yet to get the adopter's backup.
+    assert_eq!(adopter.home.awaited_members(), [id(0), id(2)].into());
+    assert!(adopter.home.other_homes().eq([id(0)]));
     adopter.feed(HomeInput::Peers(PeerOverview { forgotten: [id(0)].into(), ..PeerOverview::default() }));
-    assert_eq!(adopter.home.awaited_members(), [].into());
+    assert_eq!(adopter.home.awaited_members(), [id(2)].into());
 }
 
 #[test]
@@ -268,11 +270,12 @@ fn second_adopter_connects_to_the_first_home_when_gossip_shows_its_claim() {
     members.run(&[3]);
     members.run(&[1, 3]);
     assert_eq!(members.homes(&[0, 1, 3]), [(0, 1), (3, 1)]);
-    assert!(!members.0[3].home.awaited_members().contains(&id(0)));
+    assert!(members.0[3].home.other_homes().all(|home| home != id(0)));
 
     let mut overview = PeerOverview { alive: [id(0)].into(), ..PeerOverview::default() };
     overview.add_app(id(0), &crate::facts::app_facts(&members.0[0].home, |_| true)[0]);
     members.0[3].feed(HomeInput::Peers(overview));
+    assert!(members.0[3].home.other_homes().any(|home| home == id(0)));
     assert!(members.0[3].home.awaited_members().contains(&id(0)));
     members.run(&[0, 1, 2, 3]);
     assert_eq!(members.homes(&[0, 1, 2, 3]), [(3, 1)]);
