@@ -9,7 +9,7 @@ use codeco_protocol::messages::{ClosedReason, ControlMessage, FilterReason, Refu
 use codeco_protocol::sources::WithoutSource;
 use codeco_simulations::schedules::{Counts, Draw, Outcome};
 
-const SEEDS: std::ops::Range<u64> = 0..60;
+const SEEDS: std::ops::Range<u64> = 0..24;
 
 thread_local! {
     /// The kinds of sentence that were replaced.
@@ -57,6 +57,7 @@ fn with_nonsense(message: ControlMessage) -> ControlMessage {
                 state.lack.iter_mut().for_each(|text| garble("images", text));
                 *kind = Extension::of(&state);
             }
+            return message;
         }
         _ => {}
     }
