@@ -113,7 +113,7 @@ fn step(reason: StatusReason) -> &'static str {
             "wait a few seconds for the election; if none succeeds, bring back a quorum of the voters"
         }
         R::HomeUnreachable => {
-            "start its home again or restore the network to it; its replicas keep running meanwhile"
+            "start its home again or restore the network to it; running replicas are not affected"
         }
         R::DrainBlocked => {
             "add or free a node that can run the replica, or scale its service to 0; `codeco uncordon` cancels the drain"

@@ -215,7 +215,7 @@ impl<'a> Assessment<'a> {
 
     /// Returns `true` for a new copy that is not ready, or for the old copy that reports one on its node.
     fn shows_unready_new_copy(&self, row: &ReplicaView) -> bool {
-        let has_next = matches!(row.reason, Some(StatusReason::CrashLoop | StatusReason::NextCopyStarting));
+        let has_next = row.reason == Some(StatusReason::NextCopyStarting) || failure_of(row).is_some();
         self.is_unready_new_copy(row) || (row.ready && has_next)
     }
 

@@ -238,8 +238,9 @@ pub(super) fn stopped_rollout(
         let problem = Problem::new(StatusReason::RolloutStopped, message);
         return Problem { service: Some(service.clone()), detail: of_waves, ..problem };
     };
-    let message =
-        format!("{stopped}, because the new version of {service}-{} {}", row.index, predicate(cause, row));
+    // The row may be that of the old copy, which reports the new one beside it.
+    let failure = predicate(cause, &ReplicaView { ready: false, ..row.clone() });
+    let message = format!("{stopped}, because the new version of {service}-{} {failure}", row.index);
     let problem = about(row, StatusReason::RolloutStopped, message);
     Problem { cause: Some(cause), detail: problem.detail.clone().or(of_waves), ..problem }
 }

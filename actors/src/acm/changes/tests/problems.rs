@@ -50,7 +50,7 @@ fn stalled_version_stops_its_rollout_at_once_only_if_it_fails() {
 }
 
 #[test]
-fn new_copy_beside_the_old_one_stops_its_rollout_at_once_only_if_it_crashes() {
+fn new_copy_beside_the_old_one_stops_its_rollout_at_once_only_if_it_fails() {
     let mut case = Case::new();
     case.waited = Micros::from_secs(15);
     case.lineage.failed_versions.push(web(0).0);
@@ -63,6 +63,10 @@ fn new_copy_beside_the_old_one_stops_its_rollout_at_once_only_if_it_crashes() {
     let crashed = assess(R::CrashLoop);
     assert_eq!(reasons(&crashed), [R::RolloutStopped]);
     assert_eq!(crashed.problems[0].replica_with_log(), Some((&web(0).0, 0)));
+    for cause in [R::ImageUnavailable, R::CannotStart] {
+        let failed = assess(cause);
+        assert_eq!((reasons(&failed), failed.problems[0].cause), (vec![R::RolloutStopped], Some(cause)));
+    }
 }
 
 #[test]
