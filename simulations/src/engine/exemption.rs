@@ -6,6 +6,8 @@
 //!
 //! These cases are outside their invariants too, and are not counted:
 //! - A maintenance window that opens ends the last soak, because its cluster has yet to be updated.
+//! - A plain workload with channels may wait for bandwidth. Its schedules check only that no link is overbooked.
+//! - If two homes have each started a replica with data, it follows the data of the copy that stays.
 //! - A checkpoint is not owed if it arrives after a later copy has run. No leader had acknowledged it.
 //! - A replica that waits for a missing claim keeps its share of a spread, because it starts once the claim exists.
 //! - `take-over` may revive a deleted application, because the user asks for it by name. An adoption may not.
