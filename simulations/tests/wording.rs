@@ -81,8 +81,8 @@ fn course(outcome: Outcome) -> (Counts, u64) {
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn slow_nonsense_in_every_reason_changes_no_decision() {
     for seed in SEEDS {
-        let garbled = Draw::Manifests.search_rewriting(seed, with_nonsense).map(course);
-        assert_eq!(garbled, Draw::Manifests.search(seed).map(course), "seed {seed}");
+        let garbled = course(Draw::Manifests.search_rewriting(seed, with_nonsense).unwrap());
+        assert_eq!(garbled, course(Draw::Manifests.search(seed).unwrap()), "seed {seed}");
     }
     assert_eq!(REPLACED.take(), ["filter", "images", "refusal", "rejection", "source", "wait"].into());
 }
