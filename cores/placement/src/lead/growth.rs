@@ -8,8 +8,8 @@ use codeco_protocol::messages::{AppContext, BidLine, Demand};
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::Lead;
+use super::bids::BidRequest;
 use super::binding::needs_in_bid;
-use super::offers::BidRequest;
 
 /// Time for which a replica that waits at this lead counts after a failed try.
 pub(super) const RETRY_VALID_FOR: Micros = Micros::from_secs(5);

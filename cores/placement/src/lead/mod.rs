@@ -8,7 +8,9 @@
 //! outputs until a majority of the voters has stored every [`LeadOutput::Journal`] before them.
 
 mod adoption;
+mod attempts;
 mod bid_hints;
+mod bids;
 mod binding;
 mod brake;
 mod cause;
@@ -432,7 +434,7 @@ impl Lead {
                 let grow_for = fields.get().ok().flatten().unwrap_or_default();
                 let sources = fields.get().ok().flatten().unwrap_or_default();
                 let spares = fields.get().ok().flatten().unwrap_or_default();
-                let request = offers::BidRequest {
+                let request = bids::BidRequest {
                     request,
                     context,
                     demands,
