@@ -20,14 +20,12 @@ use super::index::include;
 use super::pacing::SMALL_FLEET_MAX;
 use super::ranges::SPARE_RETRY;
 use super::sampling::KeysByPin;
-use super::shifting::{Claims, Shift, Wait};
+use super::shifting::{Claims, Wait};
 use super::source_bids::SOURCELESS_RETRY;
 use super::unplaced::{Unplaced, obstacle_of};
 use super::{
     App, ClusterFacts, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, ServiceSpec,
 };
-use crate::lead::cause_words;
-use crate::ranking::decision::{Decision, Level, describe_intents};
 use crate::ranking::feasibility;
 use crate::ranking::score::{Ranking, ScoreWeights};
 use crate::rules::Rule;
@@ -522,69 +520,6 @@ impl Home {
         };
         let rules = PlaceRules { spread: service.spread, ..self.rules_for(app, key, version, facts) };
         Demand { resources, node_selector: app.selector(version, key.1), rules, ..demand }
-    }
-
-    pub(super) fn decision(
-        &self,
-        app: &App,
-        replica: &ReplicaId,
-        mut ranking: Ranking,
-        chosen: Option<String>,
-        bidding: &Bidding,
-    ) -> Decision {
-        let key = (replica.service.clone(), replica.index);
-        let service = app.spec.services.iter().find(|s| s.name == replica.service);
-        // Without a winner any cluster will do: the decision does not show the rules that differ between
-        // clusters.
-        let facts = chosen.as_ref().and_then(|name| self.clusters.get(&ClusterName::new(name.clone()).ok()?));
-        let destination = facts.or_else(|| self.clusters.get(&app.pin(&key)?.cluster));
-        let overrides =
-            service.zip(destination).map(|(service, facts)| app.describe_overrides(service, facts));
-        let resources = service.map(|service| {
-            destination.map_or(&service.spec.resources, |facts| app.requests_in(service, facts.name.as_str()))
-        });
-        let facts = facts.or_else(|| self.clusters.values().next());
-        let rules = service.zip(facts).map(|(service, facts)| self.rules_for(app, &key, service, facts));
-        let entry = app.replicas.get(&key);
-        let cause = match entry.and_then(|entry| entry.mandate.as_ref()) {
-            Some(held) if held.follows_source() => cause_words::SOURCE_ELSEWHERE,
-            None if entry.is_some_and(|entry| entry.left_source().is_some()) => cause_words::SOURCE_ELSEWHERE,
-            Some(held) if held.shift == Shift::Leaves => cause_words::CLEANER_ELECTRICITY,
-            Some(_) => cause_words::LEAVES_CLUSTER,
-            None if entry.is_some_and(|entry| entry.wait == Wait::Crowded) => {
-                "job that does not wait for cleaner electricity, since others have claimed the capacity"
-            }
-            None if entry.is_some_and(|entry| entry.is_idle_spare()) => {
-                "spare, which starts when the load needs it"
-            }
-            None => "it needs a cluster",
-        };
-        let fit = ranking.candidates.iter().filter(|candidate| candidate.filter_reason.is_none()).count();
-        // The best come first. A round that asked a large fleet would fill the log with the others.
-        ranking.candidates.truncate(SMALL_FLEET_MAX);
-        let round = service.map(|service| self.round_of(app, &key, service, &ranking, bidding, fit));
-        let failed_filters = service.map(|service| self.failed_filters_in(app, &key, service, &ranking));
-        let mut intents = describe_intents(&app.spec.context, &rules.unwrap_or_default());
-        intents.extend(overrides.into_iter().flatten());
-        intents.extend(app.describe_needs(&key));
-        Decision {
-            level: Level::Cluster,
-            replica: replica.clone(),
-            namespace: app.spec.context.namespace.clone(),
-            app: app.spec.context.name.clone(),
-            profile: app.spec.context.profile,
-            resources: resources.cloned().unwrap_or_default(),
-            ranking,
-            chosen,
-            cause: cause.into(),
-            token: None,
-            usage: Vec::new(),
-            failed_filters: failed_filters.unwrap_or_default(),
-            round,
-            // Bids are made without forecasts.
-            model: None,
-            intents,
-        }
     }
 }
 

@@ -1,15 +1,18 @@
-//! Every filter of the home that a cluster fails, and the course of a round of bids. Only explanations come here.
+//! The record of a home's decision: every filter that a cluster fails, and the course of its round of bids.
+//! Only explanations come here.
 
 use codeco_protocol::api::CandidateCounts;
-use codeco_protocol::ids::{ClusterName, ServiceName};
+use codeco_protocol::ids::{ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{FilterReason, Refusal};
 use codeco_protocol::units::BootTime;
 use codeco_protocol::usage::{BidUsage, ServiceUsage};
 
 use super::bidding::Bidding;
+use super::pacing::SMALL_FLEET_MAX;
+use super::shifting::{Shift, Wait};
 use super::{App, ClusterFacts, Home, ServiceSpec};
-use crate::lead::NodeQuestion;
-use crate::ranking::decision::{Absence, FailedFilters, Round};
+use crate::lead::{NodeQuestion, cause_words};
+use crate::ranking::decision::{Absence, Decision, FailedFilters, Level, Round, describe_intents};
 use crate::ranking::score::{Candidate, Ranking};
 
 type Key = (ServiceName, u32);
@@ -101,6 +104,70 @@ impl Home {
             service.cluster_selector.iter().filter(|(key, value)| facts.labels.get(key) != Some(value));
         bars.extend(missing.map(label_missing));
         bars.into_iter().map(FilterReason::Other).collect()
+    }
+
+    /// Returns the record of a choice of cluster, or of the failure to find one.
+    pub(super) fn decision(
+        &self,
+        app: &App,
+        replica: &ReplicaId,
+        mut ranking: Ranking,
+        chosen: Option<String>,
+        bidding: &Bidding,
+    ) -> Decision {
+        let key = (replica.service.clone(), replica.index);
+        let service = app.spec.services.iter().find(|s| s.name == replica.service);
+        // Without a winner any cluster will do: the decision does not show the rules that differ between
+        // clusters.
+        let facts = chosen.as_ref().and_then(|name| self.clusters.get(&ClusterName::new(name.clone()).ok()?));
+        let destination = facts.or_else(|| self.clusters.get(&app.pin(&key)?.cluster));
+        let overrides =
+            service.zip(destination).map(|(service, facts)| app.describe_overrides(service, facts));
+        let resources = service.map(|service| {
+            destination.map_or(&service.spec.resources, |facts| app.requests_in(service, facts.name.as_str()))
+        });
+        let facts = facts.or_else(|| self.clusters.values().next());
+        let rules = service.zip(facts).map(|(service, facts)| self.rules_for(app, &key, service, facts));
+        let entry = app.replicas.get(&key);
+        let cause = match entry.and_then(|entry| entry.mandate.as_ref()) {
+            Some(held) if held.follows_source() => cause_words::SOURCE_ELSEWHERE,
+            None if entry.is_some_and(|entry| entry.left_source().is_some()) => cause_words::SOURCE_ELSEWHERE,
+            Some(held) if held.shift == Shift::Leaves => cause_words::CLEANER_ELECTRICITY,
+            Some(_) => cause_words::LEAVES_CLUSTER,
+            None if entry.is_some_and(|entry| entry.wait == Wait::Crowded) => {
+                "job that does not wait for cleaner electricity, since others have claimed the capacity"
+            }
+            None if entry.is_some_and(|entry| entry.is_idle_spare()) => {
+                "spare, which starts when the load needs it"
+            }
+            None => "it needs a cluster",
+        };
+        let fit = ranking.candidates.iter().filter(|candidate| candidate.filter_reason.is_none()).count();
+        // The best come first. A round that asked a large fleet would fill the log with the others.
+        ranking.candidates.truncate(SMALL_FLEET_MAX);
+        let round = service.map(|service| self.round_of(app, &key, service, &ranking, bidding, fit));
+        let failed_filters = service.map(|service| self.failed_filters_in(app, &key, service, &ranking));
+        let mut intents = describe_intents(&app.spec.context, &rules.unwrap_or_default());
+        intents.extend(overrides.into_iter().flatten());
+        intents.extend(app.describe_needs(&key));
+        Decision {
+            level: Level::Cluster,
+            replica: replica.clone(),
+            namespace: app.spec.context.namespace.clone(),
+            app: app.spec.context.name.clone(),
+            profile: app.spec.context.profile,
+            resources: resources.cloned().unwrap_or_default(),
+            ranking,
+            chosen,
+            cause: cause.into(),
+            token: None,
+            usage: Vec::new(),
+            failed_filters: failed_filters.unwrap_or_default(),
+            round,
+            // Bids are made without forecasts.
+            model: None,
+            intents,
+        }
     }
 
     /// Returns the home's filters that the rejected clusters of a ranking fail. A candidate that sums up many has
