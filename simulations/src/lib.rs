@@ -28,4 +28,5 @@ mod usage;
 pub use engine::invariant::{Invariant, Violation};
 pub use engine::memory::peak_megabytes;
 pub use engine::tally::Tally;
-pub use generator::{Drawn, Focus};
+pub use generator::{Drawn, Focus, Generator, Order};
+pub use oracles::{Acknowledged, Answer, Request};

@@ -13,7 +13,7 @@ use codeco_protocol::workload::WorkloadSpec;
 use super::overrides::{Counts, Variety};
 use super::scaling::{change_counting, change_limits};
 use super::sites::TIER_LABEL;
-use super::{Dice, Focus, Generator, listed};
+use super::{Dice, Focus, Generator, Order, listed};
 
 /// The image of a version that never becomes ready, or fails if it is a job.
 const BROKEN_IMAGE: &str = "broken:";
@@ -101,6 +101,16 @@ fn selector(label: &str, value: &str) -> BTreeMap<String, String> {
 }
 
 impl Generator {
+    /// Makes the edit that an order stands for, if it has one. The end-to-end tests use it for real processes too.
+    pub fn edit(&self, order: Order, manifest: &mut CodecoApp, rng: &mut fastrand::Rng) {
+        match order {
+            Order::Change => _ = self.change(manifest, rng),
+            Order::ChangeSettings => self.change_settings(manifest, rng),
+            Order::Scale => scale(manifest, rng),
+            _ => {}
+        }
+    }
+
     /// Changes a manifest at random. The result may break a rule of the reader, as a user's edit may.
     pub(crate) fn change(&self, manifest: &mut CodecoApp, rng: &mut fastrand::Rng) -> Change {
         let is_common = |it: &Change| !OF_VARIETY.contains(it) && !OF_SCALING.contains(it);
@@ -186,7 +196,7 @@ impl Generator {
     }
 
     /// Gives a manifest another section `rollout`, or none. That must replace no copy.
-    pub(crate) fn change_settings(&self, manifest: &mut CodecoApp, rng: &mut fastrand::Rng) {
+    fn change_settings(&self, manifest: &mut CodecoApp, rng: &mut fastrand::Rng) {
         let with_waves = Self { focus: Focus::Waves, ..self.clone() };
         let other = rng.bool().then(|| with_waves.manifest(&manifest.metadata.name, rng));
         placement(manifest).rollout = other.and_then(|other| other.spec.placement?.rollout);
@@ -202,7 +212,7 @@ pub(crate) fn read_stored(json: &[u8]) -> CodecoApp {
 }
 
 /// Sets the number of replicas of a random service, as `codeco scale` does. A service with `each` has none.
-pub(crate) fn scale(manifest: &mut CodecoApp, rng: &mut fastrand::Rng) {
+fn scale(manifest: &mut CodecoApp, rng: &mut fastrand::Rng) {
     let service = rng.usize(..manifest.spec.services.len());
     let name = manifest.spec.services[service].service_name.clone();
     if placement(manifest).rules_for(&name).each.is_none() {

@@ -104,7 +104,7 @@ struct Shape {
 
 /// Draws the manifests of one run.
 #[derive(Debug, Clone)]
-pub(crate) struct Generator {
+pub struct Generator {
     pub(crate) focus: Focus,
     pub(crate) requests: Requests,
     pub(crate) variety: Variety,
@@ -123,7 +123,9 @@ impl Default for Generator {
 }
 
 impl Generator {
-    pub(crate) fn for_seed(seed: u64, cluster: String, node: String) -> Self {
+    /// Returns the generator of a seed, for a fleet with this cluster and node.
+    #[must_use]
+    pub fn for_seed(seed: u64, cluster: String, node: String) -> Self {
         Self {
             focus: Focus::for_seed(seed),
             requests: Requests::for_seed(seed),
@@ -137,7 +139,7 @@ impl Generator {
     }
 
     /// Draws a manifest that the reader accepts.
-    pub(crate) fn manifest(&self, name: &str, rng: &mut fastrand::Rng) -> CodecoApp {
+    pub fn manifest(&self, name: &str, rng: &mut fastrand::Rng) -> CodecoApp {
         let mut refusals = Vec::new();
         for _ in 0..TRIES_MAX {
             match load_manifests("drawn.yaml", &self.text(name, rng)) {

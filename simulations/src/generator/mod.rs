@@ -21,14 +21,14 @@ mod scaling;
 pub(crate) mod sites;
 pub(crate) mod sources;
 
-pub(crate) use changes::{Change, is_broken, is_crashing, is_mistaken, mend, read_stored, repeated, scale};
+pub(crate) use changes::{Change, is_broken, is_crashing, is_mistaken, mend, read_stored, repeated};
 pub(crate) use dice::Dice;
 pub use drawn::Drawn;
 pub(crate) use drawn::Sight;
 pub(crate) use habits::{Habit, Pause, Step};
-pub use manifest::Focus;
-pub(crate) use manifest::{Generator, NAMESPACE, Requests, SERVICE_NAMES};
-pub(crate) use orders::Order;
+pub use manifest::{Focus, Generator};
+pub(crate) use manifest::{NAMESPACE, Requests, SERVICE_NAMES};
+pub use orders::Order;
 pub(crate) use residency::Charter;
 pub(crate) use scaling::Sizing;
 pub(crate) use sources::Sourcing;

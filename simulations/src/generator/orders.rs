@@ -4,7 +4,8 @@ use super::{Focus, listed};
 
 listed! {
     /// An order, named after its command.
-    pub(crate) Order {
+    #[allow(missing_docs)]
+    pub Order {
         /// `apply` of a name that no home has.
         Create,
         /// `apply` of a changed manifest.
@@ -41,7 +42,7 @@ listed! {
 impl Order {
     /// Draws the orders of one run, each as often as its weight. A run lacks about half of the kinds, because
     /// some faults show only if no other order comes between (Groce et al., «Swarm testing», ISSTA 2012).
-    pub(crate) fn draw_mix(focus: Focus, rng: &mut fastrand::Rng) -> Vec<Self> {
+    pub fn draw_mix(focus: Focus, rng: &mut fastrand::Rng) -> Vec<Self> {
         let mut mix = Vec::new();
         for order in Self::ALL {
             let is_included = match order {

@@ -77,8 +77,7 @@ pub(super) fn give(
         Order::Restart => return restart(world, &target),
         Order::Run => return run_jobs(world, &target),
         Order::Delete => return delete(world, &target),
-        Order::ChangeSettings => generator.change_settings(&mut target.manifest, world.rng()),
-        Order::Scale => generator::scale(&mut target.manifest, world.rng()),
+        Order::ChangeSettings | Order::Scale => generator.edit(order, &mut target.manifest, world.rng()),
         Order::Rollback => match target.rolled_back(world) {
             Some(manifest) => target.manifest = manifest,
             None => return Ok(Effect::Void),

@@ -15,14 +15,16 @@ use crate::oracles::Observation;
 
 /// A user's request to change an application.
 #[derive(Debug)]
-pub(crate) enum Request {
+#[allow(missing_docs)]
+pub enum Request {
     Apply { manifest_json: String },
     Delete,
 }
 
 /// The outcome of a request that was not refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub enum Answer {
+    /// The home has confirmed it.
     Acknowledged,
     /// The home crashed before it answered.
     Missing,
@@ -57,10 +59,11 @@ struct AppRequests {
 
 /// The requests of one run.
 #[derive(Debug, Default)]
-pub(crate) struct Acknowledged(BTreeMap<AppUid, AppRequests>);
+pub struct Acknowledged(BTreeMap<AppUid, AppRequests>);
 
 impl Acknowledged {
-    pub(crate) fn note_request(&mut self, app: AppUid, home: usize, request: Request, answer: Answer) {
+    /// Notes a request that was sent to the member `home`.
+    pub fn note_request(&mut self, app: AppUid, home: usize, request: Request, answer: Answer) {
         let AppRequests { candidates, loss, .. } = self.0.entry(app).or_default();
         if answer == Answer::Acknowledged {
             loss.take_if(|loss| *loss == Exemption::LostDisk);
@@ -82,11 +85,14 @@ impl Acknowledged {
         }
     }
 
+    /// Notes an event that has reported a discarded change.
+    pub fn note_conflict(&mut self, app: AppUid) {
+        self.0.entry(app).or_default().is_conflict_reported = true;
+    }
+
     pub(super) fn observe(&mut self, seen: Observation<'_>) {
         match seen {
-            Observation::HomeNote(HomeNote::ChangeConflict { app, .. }) => {
-                self.0.entry(*app).or_default().is_conflict_reported = true;
-            }
+            Observation::HomeNote(HomeNote::ChangeConflict { app, .. }) => self.note_conflict(*app),
             Observation::HomeNote(HomeNote::LostNameConflict(app, ..)) => {
                 self.0.entry(*app).or_default().loss = Some(Exemption::Namesake);
             }
@@ -95,7 +101,10 @@ impl Acknowledged {
     }
 
     /// Checks the manifests that a settled fleet shows.
-    pub(crate) fn check<'a>(&self, manifest_of: impl Fn(AppUid) -> Option<&'a str>) -> Result<(), Violation> {
+    ///
+    /// # Errors
+    /// The first application whose last acknowledged request is not in force.
+    pub fn check<'a>(&self, manifest_of: impl Fn(AppUid) -> Option<&'a str>) -> Result<(), Violation> {
         for (app, AppRequests { candidates, is_conflict_reported, loss }) in &self.0 {
             let last = candidates.iter().rposition(|(.., answer)| *answer == Answer::Acknowledged);
             let Some(last) = last else { continue };

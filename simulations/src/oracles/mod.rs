@@ -28,7 +28,7 @@ use crate::engine::invariant::Violation;
 use crate::engine::runtime::{Exit, Process};
 use crate::places::Scene;
 
-pub(crate) use acknowledged::{Answer, Request};
+pub use acknowledged::{Acknowledged, Answer, Request};
 pub(crate) use bad_version::BadVersion;
 pub(crate) use capacity::{check_links, check_promises, check_reservations};
 pub(crate) use history::{Fate, StopCause};
@@ -103,7 +103,7 @@ pub(crate) struct Oracles {
     pub(crate) budget: budget::Budget,
     pub(crate) runs: runs::Runs,
     pub(crate) data: data::Data,
-    pub(crate) requests: acknowledged::Acknowledged,
+    pub(crate) requests: Acknowledged,
     pub(crate) bad_version: Option<BadVersion>,
 }
 
