@@ -166,8 +166,8 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
             member.record_about(&id, Warning, "Unplaceable", format!("no cluster can run it: {why}"));
         }
         HomeNote::DataLeft(id, volumes, from, to) => {
-            let message =
-                format!("it goes to cluster {to}; what it wrote to {volumes} stays in cluster {from}");
+            let to = to.map_or_else(|| "another place".to_owned(), |to| format!("cluster {to}"));
+            let message = format!("it continues in {to}; what it wrote to {volumes} stays in cluster {from}");
             member.record_about(&id, Warning, "DataLeftBehind", message);
         }
         HomeNote::SourceGotReplica(id, source) => {

@@ -269,6 +269,8 @@ impl Home {
             }
             self.record(HomeRecord::Reconciled { replica: replica.clone(), keep }, out);
             if keep != drop {
+                let app = self.app(replica.app);
+                out.extend(app.and_then(|app| app.discarded_data(&replica, &dropped, Some(&kept))));
                 out.push(HomeOutput::Note(HomeNote::Reconciled(replica, kept, dropped)));
             }
         }

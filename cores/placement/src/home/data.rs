@@ -262,6 +262,21 @@ impl App {
         Some((cluster, self.service(&key.0)?.spec.local_data()?))
     }
 
+    /// Returns the event for a copy in `from` that stops because another copy of its replica stays, if it has data.
+    pub(super) fn discarded_data(
+        &self,
+        replica: &ReplicaId,
+        from: &ClusterName,
+        kept_in: Option<&ClusterName>,
+    ) -> Option<HomeOutput> {
+        // Within one cluster, the leader places the copy that stays on the node of the data.
+        if kept_in == Some(from) {
+            return None;
+        }
+        let volumes = self.service(&replica.service)?.spec.local_data()?;
+        Some(HomeOutput::Note(HomeNote::DataLeft(replica.clone(), volumes, from.clone(), kept_in.cloned())))
+    }
+
     /// Rules out all other clusters, if that of the data can take the replica.
     pub(super) fn prefer_data_cluster(&self, key: &Key, ranking: &mut Ranking) {
         // A copy that follows cleaner electricity would otherwise return to the cluster that it has just left.
@@ -363,7 +378,7 @@ impl Home {
         let data = self.apps.get(&replica.app).and_then(|app| app.data_of(&key));
         let known = data.as_ref().map(|(cluster, _)| (*cluster).clone());
         if let Some((from, volumes)) = data.filter(|(from, _)| *from != to) {
-            let note = HomeNote::DataLeft(replica.clone(), volumes, from.clone(), to.clone());
+            let note = HomeNote::DataLeft(replica.clone(), volumes, from.clone(), Some(to.clone()));
             out.push(HomeOutput::Note(note));
         }
         // The new mandate changes the latest cluster, which has stood in for an unknown one so far.

@@ -36,8 +36,8 @@ pub enum HomeNote {
     Unplaceable(ReplicaId, String),
     /// A replica should leave its cluster, but no other cluster can run it for now.
     CannotMigrate(ReplicaId, String),
-    /// A replica goes to the second cluster, and whatever it wrote to these volumes stays in the first.
-    DataLeft(ReplicaId, LocalData, ClusterName, ClusterName),
+    /// A replica leaves these volumes behind in the first cluster. It continues in the second, if that is known.
+    DataLeft(ReplicaId, LocalData, ClusterName, Option<ClusterName>),
     /// The source with this name has got a replica of a service with `each: source`.
     SourceGotReplica(ReplicaId, String),
     /// The source with this name has lost its replica.

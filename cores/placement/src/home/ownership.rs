@@ -19,7 +19,7 @@ use codeco_protocol::token::Epoch;
 use codeco_protocol::wire::Opaque;
 use codeco_protocol::workload::WorkloadSpec;
 
-use super::two_homes::{common_mandates, later_mandates, outranked_mandates};
+use super::two_homes::{common_mandates, discarded_data, later_mandates, outranked_mandates};
 use super::validation::NUMBER_MAX;
 use super::{AdoptionPolicy, App, AppBackup, Home, HomeNote, HomeOutput, HomeRecord, ServiceSpec};
 use crate::extensions::ExtensionChange;
@@ -252,6 +252,7 @@ impl Home {
             Verdict::Retire => {
                 let name = local.spec.context.name.clone();
                 out.extend(conflict(other, local));
+                out.extend(discarded_data(other, local));
                 self.record(HomeRecord::Retired { app: uid, common: common_mandates(local, other) }, out);
                 out.push(HomeOutput::Note(HomeNote::Superseded(uid, name, epoch)));
             }

@@ -4,7 +4,7 @@ use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
 use codeco_protocol::token::MandateId;
 use codeco_protocol::workload::PartitionPolicy;
 
-use super::{AdoptionPolicy, App, HomeMandate, HomeReplica};
+use super::{AdoptionPolicy, App, HomeMandate, HomeOutput, HomeReplica};
 
 impl HomeReplica {
     /// Both homes may have used a number, each for a different cluster.
@@ -37,6 +37,22 @@ pub(super) fn common_mandates(local: &App, other: &App) -> Vec<(ReplicaId, Manda
         common.extend(known.map(|held| (replica.clone(), held.id)));
     }
     common
+}
+
+/// Returns an event for each copy with data that only the loser knows. It stops when the loser retires.
+pub(super) fn discarded_data(winner: &App, loser: &App) -> Vec<HomeOutput> {
+    let mut events = Vec::new();
+    for (replica, ours, theirs) in pairs(winner, loser) {
+        // A pinned replica has the same place under either home.
+        if winner.deleting || theirs.pin.is_some() {
+            continue;
+        }
+        if let Some(held) = theirs.active_mandate().filter(|held| !ours.lists(held)) {
+            let kept_in = ours.mandate.as_ref().map(|own| &own.cluster);
+            events.extend(loser.discarded_data(&replica, &held.cluster, kept_in));
+        }
+    }
+    events
 }
 
 /// Returns the winner's assignments of `fence` replicas whose tokens may be lower than those of the loser's own copies.

@@ -49,7 +49,9 @@ impl Fixture {
 
     fn data_events(&self) -> Vec<String> {
         let texts = self.notes.iter().filter_map(|note| match note {
-            HomeNote::DataLeft(_, volumes, from, to) => Some(format!("leaves {volumes} in {from} for {to}")),
+            HomeNote::DataLeft(_, volumes, from, Some(to)) => {
+                Some(format!("leaves {volumes} in {from} for {to}"))
+            }
             _ => None,
         });
         texts.collect()
@@ -249,7 +251,7 @@ fn home_keeps_the_reason_of_the_latest_report() {
         number: next_report_number(),
         uplink: Default::default(),
     };
-    let wait = WaitsFor { reason: "it waits for its data".into(), awaits_data: true };
+    let wait = WaitsFor { reason: "it waits for its data".into(), awaits_data: true, must_stop_first: false };
     let fields = Extensions::of(&wait);
     let received = report.with_fields(fields).known_part(&mut 0).unwrap();
     fixture.receive(EAST, received);
