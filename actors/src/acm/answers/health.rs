@@ -17,7 +17,8 @@ impl MemberFleet {
         let own = &self.member.shared_state.own;
         let key = AppKey { namespace: view.namespace.clone(), name: view.name.clone() };
         let repeated = self.member.components.get::<HomeWatch>().repeated_by(view.uid, view.generation);
-        let lineage = Lineage::of(&snapshot.app, &snapshot.changes, rows, repeated);
+        let name_of = |id| self.member.shared_state.name_of(id);
+        let lineage = Lineage::of(&snapshot.app, &snapshot.changes, rows, repeated, name_of);
         let changes = self.change_log();
         let is_kept = changes.is_kept();
         let log = changes.log();

@@ -118,7 +118,14 @@ fn step(reason: StatusReason) -> &'static str {
         R::DrainBlocked => {
             "add or free a node that can run the replica, or scale its service to 0; `codeco uncordon` cancels the drain"
         }
-        R::ReplacementBlocked => "add or free a node that can run the new copy, or undo the change",
+        R::ReplacementBlocked => {
+            "add or free a node that can run the new copy, or undo the change; if the old copy must stop first, \
+             raise `maxUnavailable`"
+        }
+        R::TwoHomes => {
+            "start that member or restore the network to it; the two homes then keep the latest change. Running \
+             replicas are not affected"
+        }
         R::RolledBack => {
             "the previous version is running again; read in the app's events why the new replicas did not stay ready, and \
              apply a fixed version"

@@ -83,6 +83,7 @@ pub(in crate::acm) fn assess_app(
         assessment.check_replacements();
         assessment.check_conditions();
     }
+    assessment.check_ownership();
     let is_progressing = view.progressing().is_some() || assessment.is_rolling();
     let is_changing =
         is_deleting || is_progressing || view.replicas_ready < wanted || assessment.grace.is_some();
@@ -423,6 +424,15 @@ impl<'a> Assessment<'a> {
             if self.has_lasted(reason, Some(&row.service), grace) {
                 self.add(reason, row);
             }
+        }
+    }
+
+    /// Finds a second home. After a partition the two usually meet within the grace period.
+    fn check_ownership(&mut self) {
+        if let Some((cluster, home)) = &self.circumstances.lineage.other_home
+            && self.has_lasted(StatusReason::TwoHomes, None, UNREPORTED)
+        {
+            self.problems.push(problems::other_home(&self.key, cluster, home));
         }
     }
 

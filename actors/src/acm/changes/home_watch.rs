@@ -130,7 +130,7 @@ pub(super) fn repeated_generation(versions: &[(u64, &[u8])]) -> Option<u64> {
 /// Returns a hash of all that the home adds to the views of an application.
 fn digest(home: &Home, app: &App) -> u64 {
     let mut hasher = DefaultHasher::new();
-    (app.generation, app.deleting, app.sources_left_out()).hash(&mut hasher);
+    (app.generation, app.deleting, app.sources_left_out(), app.other_home_followed()).hash(&mut hasher);
     for service in &app.spec.services {
         (app.count_wanted(service), app.stalled(&service.name)).hash(&mut hasher);
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use codeco_placement::home::{App, Progress, RolloutWait, ServiceSpec};
 use codeco_protocol::api::ReplicaView;
-use codeco_protocol::ids::ServiceName;
+use codeco_protocol::ids::{ClusterName, MemberId, ServiceName};
 
 /// Number of earlier generations among which the one that a rollback has restored is sought.
 const RESTORED_AMONG: u64 = 32;
@@ -26,6 +26,8 @@ pub(in crate::acm) struct Lineage {
     pub(super) jobs: Vec<ServiceName>,
     /// The services and generations of the copies that do not run the newest workload.
     pub(super) outdated: BTreeSet<(ServiceName, u64)>,
+    /// A cluster that ignores this home, and the name of the home that it follows.
+    pub(super) other_home: Option<(ClusterName, String)>,
     /// The replicas for whose replacement the home finds no place, or none in which it becomes ready.
     pub(super) blocked: BTreeSet<(ServiceName, u32)>,
 }
@@ -38,6 +40,7 @@ impl Lineage {
         changes: &[(ServiceName, Progress)],
         rows: &[ReplicaView],
         repeated: Option<u64>,
+        name_of: impl Fn(MemberId) -> String,
     ) -> Self {
         let outdated = |row: &ReplicaView| {
             let service = app.spec.services.iter().find(|service| service.name == row.service)?;
@@ -72,6 +75,7 @@ impl Lineage {
             may_wait: names(&|service| service.spec.start_within().is_some()),
             jobs: names(&|service| service.spec.is_job() && service.spec.ends_run_on_failure()),
             outdated: rows.iter().filter_map(outdated).collect(),
+            other_home: app.other_home_followed().map(|(cluster, home)| (cluster.clone(), name_of(home))),
             blocked,
         }
     }

@@ -4,7 +4,7 @@
 use std::ops::Deref;
 
 use codeco_protocol::api::{AppHealth, Problem, ReplicaView, RolloutView, StatusReason};
-use codeco_protocol::ids::ServiceName;
+use codeco_protocol::ids::{ClusterName, ServiceName};
 use codeco_protocol::units::WallTime;
 use serde::{Deserialize, Serialize};
 
@@ -252,6 +252,14 @@ pub(super) fn failed_run(key: &AppKey, row: &ReplicaView) -> Problem {
 pub(super) fn unreachable_home(key: &AppKey) -> Problem {
     let message = format!("the state of app {} is not known, because its home is unreachable", app_name(key));
     Problem::new(StatusReason::HomeUnreachable, message)
+}
+
+pub(super) fn other_home(key: &AppKey, cluster: &ClusterName, home: &str) -> Problem {
+    let message = format!(
+        "changes to app {} do not reach cluster {cluster}, because {home} has become its home there",
+        app_name(key)
+    );
+    Problem { cluster: Some(cluster.clone()), ..Problem::new(StatusReason::TwoHomes, message) }
 }
 
 /// Returns a problem that no single replica has.

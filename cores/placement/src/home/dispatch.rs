@@ -97,6 +97,11 @@ impl Home {
                 let details = (declined, Some(checkpoint));
                 self.handle_handed_back(now, cluster, term, mandate, &replica, details, out);
             }
+            M::Holds { term, epoch, replica, .. } if term.owner == from && epoch.owner != self.config.id => {
+                if let Some(app) = self.apps.get_mut(&replica.app) {
+                    app.note_other_home(cluster, epoch);
+                }
+            }
             M::Holds { term, epoch, mandate, replica } if term.owner == from => {
                 let holding = ReportedMandate { cluster, term, epoch, mandate, replica: &replica };
                 self.learn_mandate(&holding, out);

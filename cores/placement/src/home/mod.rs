@@ -360,6 +360,8 @@ pub struct App {
     roll_call_since: Option<BootTime>,
     /// True if this home took over the application at an operator's command.
     taken_over: bool,
+    /// A cluster that has last named another home, and that home's epoch.
+    referral: Option<Box<(ClusterName, Epoch)>>,
     /// Another application with the same name, and the time it was first seen.
     rival: Option<(Box<Claim>, BootTime)>,
     /// A lead's refusal because the name is taken, and the time until which it blocks all replicas.

@@ -46,6 +46,19 @@ impl App {
         self.taken_over || !self.possible_adopters.is_empty()
     }
 
+    pub(super) fn note_other_home(&mut self, cluster: &ClusterName, epoch: Epoch) {
+        if epoch > self.epoch && epoch.number < NUMBER_MAX {
+            self.referral = Some(Box::new((cluster.clone(), epoch)));
+        }
+    }
+
+    /// Returns a cluster that ignores this home, and the home that it follows instead. That lasts until the two meet.
+    #[must_use]
+    pub fn other_home_followed(&self) -> Option<(&ClusterName, MemberId)> {
+        let (cluster, epoch) = self.referral.as_deref()?;
+        (*epoch > self.epoch && !self.retired).then_some((cluster, epoch.owner))
+    }
+
     /// Returns `true` if a take-over's backup no longer matters: the changes that it lacked were discarded, or a user
     /// has made a later one.
     pub(super) fn has_overruled_former_home(&self) -> bool {

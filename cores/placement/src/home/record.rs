@@ -595,6 +595,7 @@ impl App {
             inherited: false,
             roll_call_since: None,
             taken_over: false,
+            referral: None,
             rival: None,
             name_refused: None,
             new_until: BootTime(0),

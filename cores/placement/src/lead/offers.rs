@@ -100,7 +100,8 @@ impl Lead {
                 self.handle_recall(now, from, (*epoch, *mandate), replica, &Extensions::NONE, out);
             }
             // Nodes would refuse the lower tokens. The home repeats its offer under a higher epoch if it prevails.
-            None if returns().any(|it| it.epoch > *epoch) => {
+            None if let Some(later) = returns().find(|it| it.epoch > *epoch) => {
+                self.refer_to_home(from, replica, (later.epoch, later.mandate), out);
                 let reason = format!("{replica}: offered under {epoch}, returned under a higher epoch");
                 out.push(LeadOutput::Note(LeadNote::Ignored(reason)));
             }
@@ -120,10 +121,30 @@ impl Lead {
                     self.accept_mandate(now, from, offer, out);
                 }
             }
-            Some(held) => out.push(LeadOutput::Note(LeadNote::Ignored(format!(
-                "{replica}: offered under {epoch} assignment {}, held under {} assignment {}",
-                mandate.0, held.0, held.1.0
-            )))),
+            Some(held) => {
+                if held.0 > *epoch {
+                    self.refer_to_home(from, replica, held, out);
+                }
+                out.push(LeadOutput::Note(LeadNote::Ignored(format!(
+                    "{replica}: offered under {epoch} assignment {}, held under {} assignment {}",
+                    mandate.0, held.0, held.1.0
+                ))));
+            }
+        }
+    }
+
+    /// Tells a home whose request is ignored that this cluster follows another. The two homes may have no connection,
+    /// and the users of the ignored one would then wait without a reason.
+    fn refer_to_home(
+        &self,
+        ignored: MemberId,
+        replica: &ReplicaId,
+        (epoch, mandate): (Epoch, MandateId),
+        out: &mut Vec<LeadOutput>,
+    ) {
+        if epoch.owner != ignored {
+            let message = ControlMessage::Holds { term: self.term, epoch, mandate, replica: replica.clone() };
+            self.send(ignored, message, out);
         }
     }
 
@@ -371,8 +392,11 @@ impl Lead {
         let hand_back_message = self.handed_back_message(replica.clone(), epoch, mandate, None);
         let is_recorded = self.was_handed_back(replica, Token { epoch, mandate, ..Token::default() });
         match self.mandates.get_mut(replica) {
-            // Ignore a recall by the previous home. It will give up once it learns of the new home.
-            Some(held) if held.home > epoch && held.mandate == mandate => {}
+            // Ignore a recall by the previous home. It will give up once it meets the new home.
+            Some(held) if held.home > epoch && held.mandate == mandate => {
+                let home = held.home;
+                self.refer_to_home(from, replica, (home, mandate), out);
+            }
             Some(held) if (held.home, held.mandate) == (epoch, mandate) => {
                 if held.defers_recall(now, fields) {
                     return;

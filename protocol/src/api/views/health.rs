@@ -95,6 +95,8 @@ pub enum StatusReason {
     DrainBlocked,
     /// The replica must be replaced, and its replacement cannot be placed.
     ReplacementBlocked,
+    /// A cluster follows another home of the application, and ignores the changes made at this one.
+    TwoHomes,
     /// A failed version was rolled back automatically.
     RolledBack,
     /// A service cannot be autoscaled.
@@ -141,7 +143,7 @@ impl StatusReason {
             Self::ClusterUnreachable | Self::NoLeader | Self::HomeUnreachable | Self::SourceUnknown => {
                 Some(AppHealth::Unknown)
             }
-            Self::DrainBlocked | Self::ReplacementBlocked => Some(AppHealth::Changing),
+            Self::DrainBlocked | Self::ReplacementBlocked | Self::TwoHomes => Some(AppHealth::Changing),
             Self::RolledBack
             | Self::ScalingImpaired
             | Self::Scheduling

@@ -388,7 +388,8 @@ impl Apps {
             self.sourced.enter(&self.fleet.member.shared_state, &key, snapshot);
         }
         let repeated = self.watch.repeated_by(snapshot.uid, view.generation);
-        let lineage = Lineage::of(&snapshot.app, &snapshot.changes, &rows, repeated);
+        let name_of = |id| self.fleet.member.shared_state.name_of(id);
+        let lineage = Lineage::of(&snapshot.app, &snapshot.changes, &rows, repeated, name_of);
         let progress = Progress {
             generation: view.generation,
             serving: view.replicas_ready + view.replicas_finished,

@@ -304,3 +304,14 @@ fn last_soak_of_another_home_is_progressing() {
     case.lineage.has_unfinished_waves = false;
     assert_eq!(case.enter(3, &[replica(P::Running)]), AppHealth::Well);
 }
+
+#[test]
+fn home_that_a_cluster_ignores_says_so_once_the_other_home_has_had_time_to_connect() {
+    let mut case = Case::new();
+    case.lineage.other_home = Some((cluster_name(0), "east/n1".to_owned()));
+    case.waited = Micros::from_secs(1);
+    assert!(case.judge(2, &[replica(P::Running)]).problems.is_empty());
+    case.waited = Micros::from_secs(10);
+    assert_eq!(case.enter(3, &[replica(P::Running)]), AppHealth::Changing);
+    assert!(case.trouble(None).message.contains("because east/n1 has become its home"));
+}

@@ -3,6 +3,7 @@
 
 use super::simulated_fleet::manifest;
 use super::*;
+use crate::testing::{CLAIM, pod_with};
 
 const APP: AppUid = AppUid(1);
 const ALL: &[usize] = &[0, 1, 2];
@@ -470,4 +471,40 @@ fn replica_that_only_one_home_has_moved_keeps_its_assignment_whichever_home_stay
         assert_eq!(in_the_west(home), vec![false; movers.len()], "{movers:?}, {changed:?}");
         assert_eq!(in_the_west(1 - home), [false; 0], "the other home recalls none of them");
     }
+}
+
+#[test]
+fn home_that_steps_down_reports_the_data_of_a_copy_that_only_it_has_placed() {
+    for (other_cluster, expected) in [(WEST, vec![(cluster(WEST), Some(cluster(EAST)))]), (EAST, vec![])] {
+        let mut members = Members::new();
+        let mut spec = version(2);
+        spec.services[0].spec.pod_spec_json = pod_with(CLAIM);
+        members.apply(0, spec, 10);
+        members.run(ALL);
+        members.run(&[1]);
+        members.move_replica(0, 0, other_cluster);
+        members.move_replica(1, 0, EAST);
+        members.run(ALL);
+
+        assert_eq!(members.homes(ALL), [(1, 2)]);
+        let left = members.0.iter().flat_map(|fixture| &fixture.notes).filter_map(|note| match note {
+            HomeNote::DataLeft(_, _, from, to) => Some((from.clone(), to.clone())),
+            _ => None,
+        });
+        assert_eq!(Vec::from_iter(left), expected);
+    }
+}
+
+#[test]
+fn home_knows_that_a_cluster_follows_its_adopter_until_the_two_have_met() {
+    let mut members = Members::split();
+    members.apply(0, version(2), 10);
+    let epoch = members.0[1].home.app(APP).unwrap().epoch;
+    let term = Term { owner: EAST, ..Term::default() };
+    let message = M::Holds { term, epoch, mandate: MandateId(1), replica: replica(0) };
+    members.0[0].feed(HomeInput::Message { from: EAST, cluster: cluster(EAST), message });
+    assert_eq!(members.0[0].home.app(APP).unwrap().other_home_followed(), Some((&cluster(EAST), id(1))));
+
+    members.run(ALL);
+    assert_eq!(members.0[0].home.app(APP).unwrap().other_home_followed(), None);
 }

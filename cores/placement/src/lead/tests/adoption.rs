@@ -38,10 +38,11 @@ fn lead_follows_a_new_home_without_touching_the_copy() {
     let sent = harness.receive(NEW_HOME, offer);
     assert!(matches!(sent[..], [(NEW_HOME, M::Accepted { token: t, .. })] if t == token), "{sent:?}");
     assert_eq!(harness.stage().placement().map(|p| p.token), Some(token));
-    // All messages from the previous home are now ignored.
+    // The previous home is only told whom the cluster follows now.
+    let is_referral = |sent: Vec<_>| matches!(sent[..], [(HOME, M::Holds { epoch: NEW_HOME_EPOCH, .. })]);
     let late = harness.adoptable_offer(EPOCH, 1, 2);
-    assert!(harness.receive(HOME, late).is_empty());
-    assert!(harness.send_recall(1).is_empty(), "nor told that the mandate is back");
+    assert!(is_referral(harness.receive(HOME, late)));
+    assert!(is_referral(harness.send_recall(1)));
     assert_eq!(harness.stage().placement().map(|p| p.token), Some(token));
     // The next lead also obeys only the new home, whether it recovers from the journal or from a snapshot.
     for journal in [harness.journal.clone(), harness.lead.snapshot()] {
@@ -52,7 +53,7 @@ fn lead_follows_a_new_home_without_touching_the_copy() {
         next.send_report(N1, 900, vec![copy]);
         assert_eq!(next.stage().placement().map(|p| p.token), Some(token));
         // `send_recall` comes from the previous home, and names mandate 1.
-        assert!(next.send_recall(1).is_empty());
+        assert!(is_referral(next.send_recall(1)));
         let recall = M::Recall { epoch: NEW_HOME_EPOCH, mandate: MandateId(1), replica: replica() };
         let sent = next.receive(NEW_HOME, recall.clone());
         assert!(any_sent(&sent, |m| matches!(m, M::Close { token: t, .. } if *t == token)), "{sent:?}");
@@ -139,7 +140,8 @@ fn hub_that_takes_an_application_over_becomes_its_home_and_learns_its_assignment
     harness.place_replica(PartitionPolicy::Fence);
     let sent = harness.receive(NEW_HOME, M::TakeOver { app: AppUid(1), epoch: NEW_HOME_EPOCH });
     assert!(matches!(sent[..], [(NEW_HOME, M::Holds { epoch: NEW_HOME_EPOCH, .. })]), "{sent:?}");
-    assert_eq!(harness.send_recall(1), []);
+    let sent = harness.send_recall(1);
+    assert!(matches!(sent[..], [(HOME, M::Holds { epoch: NEW_HOME_EPOCH, .. })]), "{sent:?}");
 }
 
 #[test]
