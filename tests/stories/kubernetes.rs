@@ -140,6 +140,11 @@ fn applications_from_kubectl_run_and_survive_an_api_server_outage() {
         cluster.kubectl(&["get", "codecoapp", "wrong", "-o=jsonpath={.status.errorMsg}"], "").unwrap();
     assert!(message.contains("serviceName"), "{message}");
     await_verdict(&fleet, &cluster, "wrong", "Ready=False Stalled=True", "serviceName");
+    let events = fleet.codeco(&["get", "events"]).unwrap();
+    assert!(
+        events.lines().any(|line| line.contains("AppRefused") && line.contains("serviceName")),
+        "{events}"
+    );
 
     let before = fleet.replicas().unwrap();
     cluster.kill(KubernetesComponent::ApiServer);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use codeco_api::as_author;
 use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::evidence::NewEvent;
 use codeco_protocol::api::{
     AppPhase, AppView, CodecoApp, EventType, EventView, ReplicaView, RolledBack, codes, rfc3339,
 };
@@ -204,8 +205,23 @@ impl Round<'_> {
                 tracked.announced.begin_version();
             }
             tracked.begin_wait(wait);
+            if let Outcome::Refused(reason) = &outcome {
+                self.record_refusal(&tracked.object, reason);
+            }
         }
         tracked.note_attempt(outcome, retry_after);
+    }
+
+    /// Makes a refusal visible to `codeco get events`. The fleet has either no such application, or its last version.
+    fn record_refusal(&self, object: &DynamicObject, reason: &str) {
+        let event = NewEvent {
+            kind: EventType::Warning,
+            reason: "AppRefused",
+            object_kind: "App",
+            object: object.name_any(),
+            message: format!("its CodecoApp was not applied: {reason}"),
+        };
+        self.server.member.events.record_in(object.namespace().and_then(|name| name.parse().ok()), event);
     }
 
     async fn read_objects(
