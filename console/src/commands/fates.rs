@@ -144,8 +144,9 @@ impl<'a> Forecast<'a> {
             } else {
                 answer.reasons.join("; ")
             };
-            self.warnings
-                .push(format!("{name} will block the drain, because no other node can take it ({reasons})"));
+            self.warnings.push(format!(
+                "{name} will block the drain until another node can take it; none can now ({reasons})"
+            ));
         }
         answer.standing
     }

@@ -78,7 +78,7 @@ impl<'a> Waiter<'a> {
     ) -> Result<(), Failure> {
         self.poll_until(session, namespace, name, |app, replicas| match app {
             Some(app) if app.phase == AppPhase::Deleting => {
-                State::Pending(format!("is being deleted; replicas left: {}", replicas.len()))
+                State::Pending(format!("is being deleted; replicas left: {}", replicas_left(replicas)))
             }
             _ => State::Done,
         })
@@ -190,6 +190,24 @@ impl<'a> Waiter<'a> {
     }
 }
 
+/// Counts the replicas that a deletion waits for, and names the first one whose place is unreachable.
+fn replicas_left(replicas: &[ReplicaView]) -> String {
+    let count = replicas.len();
+    let unreachable = replicas.iter().find_map(|replica| {
+        let cluster = replica.cluster.as_ref()?;
+        let (place, command) = match (replica.reason?, &replica.node) {
+            (StatusReason::NodeUnreachable, Some(node)) => (format!("node {cluster}/{node}"), "node"),
+            (StatusReason::ClusterUnreachable, _) => (format!("cluster {cluster}"), "cluster"),
+            _ => return None,
+        };
+        Some(format!(
+            "{count}; {}-{} stops once {place} is reachable again. If that is gone for good, run `codeco {command} forget`",
+            replica.service, replica.index
+        ))
+    });
+    unreachable.unwrap_or_else(|| count.to_string())
+}
+
 /// Adds the parts of the rollout's progress that `why` lacks. They name what each replica waits for.
 fn with_progress(why: &str, progress: Option<&str>) -> String {
     let parts = progress.into_iter().flat_map(|text| text.split("; ")).filter(|part| !why.contains(part));
@@ -278,6 +296,19 @@ mod tests {
         assert!(matches!(state_of_job(JobKind::Once, ReplicaPhase::Failed), State::Stuck(_)));
         assert!(matches!(state_of_job(JobKind::Scheduled, ReplicaPhase::Running), State::Done));
         assert!(matches!(state_of_job(JobKind::Scheduled, ReplicaPhase::Failed), State::Done));
+    }
+
+    #[test]
+    fn deletion_names_the_unreachable_place_that_it_waits_for() {
+        let running = fleet::replicas().remove(0);
+        let cluster = running.cluster.clone().unwrap();
+        let cut_off = ReplicaView { reason: Some(StatusReason::ClusterUnreachable), ..running.clone() };
+        assert_eq!(replicas_left(std::slice::from_ref(&running)), "1");
+        let left = replicas_left(&[running, cut_off]);
+        assert!(
+            left.starts_with("2; ") && left.contains(&format!("cluster {cluster} is reachable")),
+            "{left}"
+        );
     }
 
     #[test]

@@ -73,8 +73,17 @@ impl MemberFleet {
                 Err(why) => {
                     let message =
                         format!("image {image} cannot be looked up: {}", self.words_for(namespace, &why));
+                    let step = match why {
+                        LookupError::NotFound => {
+                            "push that tag, or correct it in the manifest and apply that"
+                        }
+                        LookupError::NeedsLogin | LookupError::LoginRefused => {
+                            "check the image's name and the pull secret"
+                        }
+                        _ => "try again later",
+                    };
                     let next =
-                        "try again later, or choose the other tags with `--image`; nothing was changed";
+                        &format!("{step}, or choose the other tags with `--image`; nothing was changed");
                     let object = Some(format!("app/{}", app.metadata.name));
                     return Err(error(409, codes::TAG_NOT_RESOLVED, object, message, next));
                 }

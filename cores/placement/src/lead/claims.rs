@@ -39,7 +39,11 @@ impl Lead {
         let exists = |claim: &&String| self.claims.values().any(|has| has.contains(*claim));
         let missing =
             request.claims.iter().chain(request.own_claims.iter().filter(exists)).find(is_missing)?;
-        let reason = || FilterReason::Other(format!("node has no folder for the claim {missing:.320}"));
+        let reason = || {
+            FilterReason::Other(format!(
+                "node lacks the volume claim: create the directory claims/{missing:.320} in its agent's state directory"
+            ))
+        };
         Rule::ClaimsFilterNodes.is_enabled().then(reason)
     }
 }

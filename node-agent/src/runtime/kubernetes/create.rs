@@ -51,7 +51,11 @@ impl From<CallError> for NotCreated {
 }
 
 /// Returns the consequence of a failed request for the pod of `workload`.
-fn not_created(workload: &Workload, error: CallError) -> NotCreated {
+fn not_created(workload: &Workload, mut error: CallError) -> NotCreated {
+    // Each attempt's pod has another name, which would keep equal events from being merged.
+    if let CallError::Refused(_, message) = &mut error {
+        *message = message.replace(&format!("pods \"{}\"", pods::name_of(workload)), "its pod");
+    }
     match error {
         CallError::Refused(403, message) if message.contains(NO_ACCOUNT) => {
             let pod = serde_json::from_str(&workload.spec.pod_spec_json).unwrap_or_default();

@@ -24,6 +24,8 @@ const EVENTS_MAX: u32 = 50;
 const ORDINARY: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 /// Maximum number of characters forwarded from a kubelet message.
 const MESSAGE_MAX: usize = 300;
+/// The exit code of a container that SIGKILL has ended.
+const KILLED: i32 = 137;
 
 /// Describes the first container with a problem. Exits are included only if `with_exits` is set, because the
 /// agent reports them itself for containers that it restarts.
@@ -51,8 +53,18 @@ fn ended(container: &ContainerStatus) -> Option<String> {
     if end.exit_code == 0 && container.restart_count == 0 {
         return None;
     }
-    let memory = if end.reason.as_deref() == Some("OOMKilled") { ", out of memory" } else { "" };
-    Some(format!("ended with {}{memory}", Exit::Code(end.exit_code)))
+    // The runtime's message names a command that cannot be run. Otherwise it is the container's termination log.
+    let message: String = end.message.iter().flat_map(|text| text.trim().chars()).take(MESSAGE_MAX).collect();
+    let cause = if end.reason.as_deref() == Some("OOMKilled") {
+        ", out of memory; raise its memory limit".to_owned()
+    } else if !message.is_empty() {
+        format!(": {}", message.replace(char::is_control, " "))
+    } else if end.exit_code == KILLED {
+        ": it was killed, usually for exceeding its memory limit or failing its liveness probe".to_owned()
+    } else {
+        String::new()
+    };
+    Some(format!("ended with {}{cause}", Exit::Code(end.exit_code)))
 }
 
 impl Shared {
@@ -137,7 +149,13 @@ mod tests {
         );
         assert_eq!(
             reason_for(waits("CrashLoopBackOff"), killed, true).unwrap(),
-            "container a ended with exit status 137, out of memory"
+            "container a ended with exit status 137, out of memory; raise its memory limit"
+        );
+        let not_started =
+            json!({"terminated": {"exitCode": 128, "reason": "StartError", "message": "no /x\n"}});
+        assert_eq!(
+            reason_for(waits("CrashLoopBackOff"), not_started, true).unwrap(),
+            "container a ended with exit status 128: no /x"
         );
     }
 }
