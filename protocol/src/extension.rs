@@ -68,6 +68,8 @@ pub mod numbers {
         NEEDED_CLAIMS = 52;
         /// Field of `BidRequest`: [`crate::host_ports::NeededPorts`].
         NEEDED_PORTS = 53;
+        /// Field of `Accepted`: [`crate::messages::LastRejection`].
+        LAST_REJECTION = 54;
         /// Field of `LeaseRequest`: [`crate::usage::Promises`].
         PROMISES = 70;
         /// Field of `BidRequest`: [`crate::usage::BidUsage`].

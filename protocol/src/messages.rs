@@ -36,7 +36,7 @@ pub use rollback::Rollback;
 pub use routing::Addressee;
 pub use succession::{Resigned, VoteSpan};
 pub use successor::Successor;
-pub use waits::WaitsFor;
+pub use waits::{LastRejection, WaitsFor};
 
 /// Maximum number of messages in one batch.
 pub const BATCH_MAX: usize = 512;

@@ -195,7 +195,7 @@ impl Part<'_> {
         service["podspec"]["serviceAccountName"] = "robot".into();
         self.apply("needy", &service);
         self.await_description("needy", "configmaps \"tuning\" not found");
-        self.await_description("needy", "declined a moment ago");
+        self.await_description("needy", "CannotStart: replica");
         self.cluster.kubectl(&["create", "namespace", self.namespace], "").ok();
         self.kubectl(&["create", "configmap", "tuning"]);
         self.await_description("needy", "serviceaccount \"robot\" not found");

@@ -1,4 +1,4 @@
-//! Passes the reasons why replicas have no cluster from their home to a member that lists them.
+//! Passes the reasons why replicas have no cluster, or are rejected by nodes, from their home to a member that lists them.
 //!
 //! A home stores no reason, and the layout of a page cannot change. So the reasons travel as further records, which
 //! a member of 0.3.0 ignores.
@@ -10,6 +10,7 @@ use codeco_placement::home::{App, HomeRecord, Unplaced};
 use codeco_protocol::api::StatusReason;
 use codeco_protocol::extension::Extension;
 use codeco_protocol::ids::ServiceName;
+use codeco_protocol::messages::LastRejection;
 use codeco_protocol::workload::UnplacedReplicas;
 
 /// Maximum number of different messages for one application, so that it still fits into a page.
@@ -18,12 +19,16 @@ const MESSAGES_MAX: usize = 32;
 /// Returns the records that give the reasons of an application's unplaced replicas.
 pub(super) fn records_of(app: &App) -> Vec<HomeRecord> {
     let mut groups: BTreeMap<_, Vec<u32>> = BTreeMap::new();
-    for ((service, index), replica) in app.replicas.iter().filter(|(_, it)| it.mandate.is_none()) {
-        let Some(Unplaced { reason, message }) = &replica.waiting else { continue };
-        let key = (service, *reason, message.as_str());
-        let has_room = groups.len() < MESSAGES_MAX || groups.contains_key(&key);
-        let key = if has_room { key } else { (service, *reason, "ask its home for the details") };
-        groups.entry(key).or_default().push(*index);
+    for (key @ (service, index), replica) in &app.replicas {
+        let waiting = replica.waiting.as_ref().filter(|_| replica.mandate.is_none());
+        let waiting = waiting.map(|it| (it.reason, &it.message));
+        let rejection = app.rejection_of(key).map(|it| (StatusReason::CannotStart, &it.reason));
+        for (reason, message) in waiting.into_iter().chain(rejection) {
+            let group = (service, reason, message.as_str());
+            let has_room = groups.len() < MESSAGES_MAX || groups.contains_key(&group);
+            let group = if has_room { group } else { (service, reason, "ask its home for the details") };
+            groups.entry(group).or_default().push(*index);
+        }
     }
     let record = |((service, reason, message), indices): ((&ServiceName, StatusReason, &str), _)| {
         let extension = Extension::of(&UnplacedReplicas {
@@ -51,8 +56,13 @@ pub(super) fn restore(app: &mut App, records: &[HomeRecord]) {
             Ok(StatusReason::Other) | Err(_) => StatusReason::Unschedulable,
             Ok(reason) => reason,
         };
+        let spec = app.spec.services.iter().find(|it| it.name == service);
+        let generation = spec.map_or(app.generation, |it| it.spec.generation);
         for index in group.indices {
-            if let Some(replica) = app.replicas.get_mut(&(service.clone(), index)) {
+            let Some(replica) = app.replicas.get_mut(&(service.clone(), index)) else { continue };
+            if reason == StatusReason::CannotStart {
+                replica.rejection = Some(Box::new(LastRejection::new(&group.message, generation)));
+            } else {
                 replica.waiting = Some(Unplaced::new(reason, &group.message));
             }
         }

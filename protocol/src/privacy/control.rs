@@ -2,7 +2,7 @@
 
 use super::{Fate, Topic, without_figures};
 use crate::extension::{Extensions, numbers};
-use crate::messages::{ControlMessage, FilterReason, Refusal, WaitsFor};
+use crate::messages::{ControlMessage, FilterReason, LastRejection, Refusal, WaitsFor};
 use crate::usage::BidUsage;
 
 /// The numbers from this one on are those of specifications and journals.
@@ -27,7 +27,7 @@ const fn topic_of_extension(number: u16) -> Option<Topic> {
         n::NODE_SOURCES | n::NEEDED_SOURCES | n::WITHOUT_SOURCE | n::SERVED_SOURCE => Topic::Sources,
         n::DRAINS | n::CLASSES_VERSION => Topic::Orders,
         n::MODEL_CARD | n::FEDERATING => Topic::Models,
-        n::WAITS_FOR | n::BID_USAGE => Topic::Bids,
+        n::WAITS_FOR | n::LAST_REJECTION | n::BID_USAGE => Topic::Bids,
         n::PROMISES => Topic::Use,
         n::VOTE_SPAN | n::RESIGNED => Topic::Leases,
         n::FETCH_IMAGES | n::IMAGES_STATE => Topic::Leases,
@@ -136,10 +136,13 @@ fn reduce_filter(reason: &mut FilterReason) {
 
 fn reduce_fields(fields: &mut Extensions) {
     let wait = WaitsFor::find(fields).map(|wait| WaitsFor { reason: without_figures(&wait.reason), ..wait });
+    let rejection =
+        LastRejection::find(fields).map(|it| LastRejection { reason: without_figures(&it.reason), ..it });
     let usage = fields.get().ok().flatten().map(BidUsage::without_profiles);
     fields.retain(|field| topic_of_extension(field.number).is_some_and(|it| it.fate() == Fate::Leaves));
-    // Both have just been removed, so there is room for them.
+    // All three have just been removed, so there is room for them.
     let _ = wait.map(|wait| fields.set(&wait));
+    let _ = rejection.map(|rejection| fields.set(&rejection));
     let _ = usage.map(|usage| fields.set(&usage));
 }
 
@@ -165,13 +168,19 @@ mod tests {
         let cluster = "a".parse().unwrap();
         let bid = ControlMessage::Bid { request: 1, term: Term::default(), cluster, lines: vec![line] };
         let mut fields = Extensions::of(&Promises { may_trim: true, copies: Vec::new() });
-        fields.set(&WaitsFor { reason: "269m are free".to_owned(), awaits_data: true }).unwrap();
+        fields
+            .set(&WaitsFor { reason: "269m are free".to_owned(), awaits_data: true, must_stop_first: false })
+            .unwrap();
+        fields.set(&LastRejection::new("evicted at 269Mi", 1)).unwrap();
         fields.insert(Extension { number: numbers::UNASSIGNED, bytes: vec![1].into() }).unwrap();
         let (bid, fields) = bid.with_fields(fields).reduced().unwrap().into_parts();
         let text = format!("{bid:?}");
         assert!(!text.contains("731") && !text.contains("269") && text.contains("Insufficient"), "{text}");
-        let wait = WaitsFor { reason: "[private] are free".to_owned(), awaits_data: true };
-        assert_eq!(fields, Extensions::of(&wait));
+        let wait =
+            WaitsFor { reason: "[private] are free".to_owned(), awaits_data: true, must_stop_first: false };
+        let mut expected = Extensions::of(&wait);
+        expected.set(&LastRejection::new("evicted at [private]", 1)).unwrap();
+        assert_eq!(fields, expected);
         assert_eq!(ControlMessage::Fence { term: Term::default() }.reduced(), None);
     }
 }

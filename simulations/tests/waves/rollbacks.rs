@@ -16,7 +16,7 @@ fn with_waiting_change_of_policy(lost_after: &str) -> (Fleet, usize) {
     fleet.run(20);
     fleet.apply("v1", &format!("partitionPolicy: autonomous, {lost_after} {NEVER_STOP_FIRST}"));
     fleet.run(20);
-    assert_eq!((fleet.starts.len(), fleet.waits()), (1, vec![RolloutWait::Successor]));
+    assert_eq!((fleet.starts.len(), fleet.waits()), (1, vec![RolloutWait::NoBudget]));
     let site = fleet.starts[0].site;
     (fleet, site)
 }

@@ -10,7 +10,7 @@ use codeco_protocol::api::{ReplicaPhase, ReplicaView, SourceStatus, StatusReason
 use codeco_protocol::compat::sentences::{start_failure_in, tracking_failure};
 use codeco_protocol::gossip::ReplicaFact;
 use codeco_protocol::ids::{ClusterName, ReplicaId, ServiceName};
-use codeco_protocol::messages::{HeldPhase, RunPhase};
+use codeco_protocol::messages::{HeldPhase, LastRejection, RunPhase};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::sources::SourceTie;
 use codeco_protocol::units::{BootTime, WallTime};
@@ -24,6 +24,8 @@ use super::views::AppSnapshot;
 const STALE_MS: u64 = 3_500;
 /// Difference between the clocks of two members that is not worth a word.
 const CLOCK_SKEW_MS: u64 = 10_000;
+/// Time after which a copy that is starting is no longer expected to be rejected like the last one.
+const REJECTION_MS: u64 = 10_000;
 
 /// Returns the rows of an application's replicas: one for each replica that is wanted or still has a mandate,
 /// unless it is parked, and one for every further copy.
@@ -63,6 +65,9 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
         // For a serving copy that the home holds back, the lead would only repeat that.
         if rollout_wait.is_none() || !row.ready {
             mark_waiting(replica, &mut row);
+        }
+        if let Some(rejection) = snapshot.app.rejection_of(key) {
+            mark_rejected(rejection, wall_now(), &mut row);
         }
         if main.is_none() {
             mark_unknown_cluster(copies, &mut row);
@@ -166,6 +171,24 @@ fn mark_waiting(replica: &HomeReplica, row: &mut ReplicaView) {
         row.phase = ReplicaPhase::Pending;
         row.reason = Some(start_failure.unwrap_or(otherwise));
         row.message.clone_from(&wait.reason);
+    }
+}
+
+/// Gives a replica that nodes reject one steady reason, although it goes through the same few phases again and again.
+fn mark_rejected(rejection: &LastRejection, now: WallTime, row: &mut ReplicaView) {
+    use {ReplicaPhase as P, StatusReason as R};
+    let has_own_state = match row.phase {
+        // An old copy that serves reports the new one.
+        P::Running => row.generation >= Some(rejection.generation),
+        P::Starting if row.reason == Some(R::ReportedByLeader) => false,
+        P::Starting => row.restarts > 0 || now.0.saturating_sub(row.since.0) > REJECTION_MS,
+        P::Pending => matches!(row.reason, Some(R::InsufficientCapacity | R::NodeCordoned)),
+        P::Reserving | P::Unknown => false,
+        P::Stopping | P::Finished | P::Failed | P::Lost => true,
+    };
+    if !has_own_state {
+        row.reason = Some(R::CannotStart);
+        row.message.clone_from(&rejection.reason);
     }
 }
 
@@ -433,6 +456,28 @@ pub(super) fn is_extra_copy(row: &ReplicaView) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rejection_is_the_reason_in_every_phase_of_a_retry_but_not_of_a_copy_that_stays() {
+        use ReplicaPhase as P;
+        for (phase, generation, age_ms, is_shown) in [
+            (P::Pending, None, 60_000, true),
+            (P::Reserving, None, 60_000, true),
+            (P::Starting, Some(2), 1_000, true),
+            (P::Running, Some(1), 60_000, true),
+            (P::Starting, Some(2), 60_000, false),
+            (P::Running, Some(2), 1_000, false),
+            (P::Lost, Some(2), 1_000, false),
+        ] {
+            let mut row: ReplicaView = serde_json::from_value(serde_json::json!({
+                "app": "a", "namespace": "a", "service": "web", "index": 0, "phase": phase, "generation": generation,
+                "ready": phase == P::Running, "since": 1, "restarts": 0, "stale": false, "ageMs": 0,
+            }))
+            .unwrap();
+            mark_rejected(&LastRejection::new("no such Secret", 2), WallTime(age_ms), &mut row);
+            assert_eq!(row.reason == Some(StatusReason::CannotStart), is_shown, "{phase:?}, {age_ms} ms");
+        }
+    }
 
     #[test]
     fn next_run_has_a_caveat_only_if_the_last_one_lies_in_the_future() {

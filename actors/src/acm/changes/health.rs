@@ -372,6 +372,7 @@ impl<'a> Assessment<'a> {
             {
                 return None;
             }
+            (P::Reserving | P::Unknown, Some(R::CannotStart)) => (R::CannotStart, PLACING),
             (P::Pending, Some(R::Scheduling)) | (P::Reserving, _) => (R::Unschedulable, PLACING),
             (P::Pending, reason) => (reason.unwrap_or(R::Unschedulable), REFUSED),
             (P::Unknown, _) => (R::NotReported, UNREPORTED),

@@ -135,7 +135,7 @@ fn digest(home: &Home, app: &App) -> u64 {
         (app.count_wanted(service), app.stalled(&service.name)).hash(&mut hasher);
     }
     for (key, replica) in &app.replicas {
-        (key, &replica.waiting).hash(&mut hasher);
+        (key, &replica.waiting, &replica.rejection).hash(&mut hasher);
         if let Some(held) = &replica.mandate {
             (&held.cluster, held.recalling, &held.accepted, held.phase, held.rolling.is_some())
                 .hash(&mut hasher);

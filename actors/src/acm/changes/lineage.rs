@@ -60,10 +60,9 @@ impl Lineage {
         };
         let mut blocked = BTreeSet::new();
         for (service, progress) in changes {
-            let unplaceable = progress
-                .waits
-                .iter()
-                .filter(|(_, wait)| matches!(wait, RolloutWait::Room | RolloutWait::Data));
+            let unplaceable = progress.waits.iter().filter(|(_, wait)| {
+                matches!(wait, RolloutWait::Room | RolloutWait::Data | RolloutWait::NoBudget)
+            });
             let indices = unplaceable.map(|(index, _)| *index).chain(app.stalled(service));
             blocked.extend(indices.map(|index| (service.clone(), index)));
         }

@@ -1,7 +1,7 @@
 //! Hands each input, and each message of a lead, to the step that deals with it.
 
 use codeco_protocol::ids::{ClusterName, MemberId};
-use codeco_protocol::messages::{ControlMessage, WaitsFor};
+use codeco_protocol::messages::{ControlMessage, LastRejection, WaitsFor};
 use codeco_protocol::sources::WithoutSource;
 use codeco_protocol::units::BootTime;
 
@@ -79,6 +79,7 @@ impl Home {
                     uplink,
                     rollback,
                     waits_for,
+                    rejection: LastRejection::find(&fields),
                     without_source: WithoutSource::find(&fields),
                     range: fields.get().unwrap_or_default(),
                     in_place: fields.get().unwrap_or_default(),

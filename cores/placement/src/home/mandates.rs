@@ -9,7 +9,9 @@ use codeco_protocol::demands::PlaceRules;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
 use codeco_protocol::in_place::{InPlaceDigest, InPlaceVersion};
-use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, Rollback, RunPhase, WaitsFor};
+use codeco_protocol::messages::{
+    ControlMessage, DrainOutlook, LastRejection, Refusal, Rollback, RunPhase, WaitsFor,
+};
 use codeco_protocol::scaling::RangeReport;
 use codeco_protocol::sources::WithoutSource;
 use codeco_protocol::token::{MandateId, Term, Token};
@@ -47,6 +49,7 @@ pub(super) struct AcceptedReport {
     pub(super) rollback: Option<Rollback>,
     /// The lead's reason for neither starting nor replacing the copy.
     pub(super) waits_for: Option<WaitsFor>,
+    pub(super) rejection: Option<LastRejection>,
     /// The source that the copy lacks.
     pub(super) without_source: Option<WithoutSource>,
     pub(super) range: Option<RangeReport>,
@@ -364,6 +367,12 @@ impl Home {
         if held.offers.offered_to <= Some(report.order.0) {
             held.confirmed_rollback = report.rollback.or(held.confirmed_rollback);
             self.reset_bounds(replica, mandate, generation, out);
+        }
+        // A new assignment begins without a rejection, so only a copy that serves ends the last one.
+        if let Some(entry) = self.replica_mut(replica)
+            && (report.rejection.is_some() || is_available(report.run))
+        {
+            entry.rejection = report.rejection.map(Box::new);
         }
         self.note_range_report(now, replica, mandate, report.range);
         if is_available(report.run) {

@@ -94,7 +94,7 @@ use std::ops::Bound;
 
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, NodeName, ReplicaId, ServiceName};
-use codeco_protocol::messages::{DrainOutlook, Rollback, RunPhase, WaitsFor};
+use codeco_protocol::messages::{DrainOutlook, LastRejection, Rollback, RunPhase, WaitsFor};
 use codeco_protocol::run::RunProgress;
 use codeco_protocol::scaling::RangeReport;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
@@ -274,6 +274,8 @@ pub struct HomeReplica {
     failed: Option<u64>,
     /// The reason why the replica is not placed.
     pub waiting: Option<Unplaced>,
+    /// The last rejection by a node, until a copy serves.
+    pub rejection: Option<Box<LastRejection>>,
     wait: shifting::Wait,
     /// The cluster that is to add a node for it.
     growth: Option<Box<growth::Growth>>,

@@ -55,6 +55,8 @@ pub enum RolloutWait {
     Budget,
     /// It is picked, and may stop only once its successor is ready.
     Successor,
+    /// It must stop first, and the service has no disruption budget at all.
+    NoBudget,
     /// It is picked, and no node of its cluster can take its successor.
     Room,
     /// Its place is deselected, and the newest generation serves nowhere.
@@ -86,6 +88,7 @@ impl fmt::Display for RolloutWait {
             Self::Slot => "until the replicas that are being replaced are ready",
             Self::Relapse => "until the copies of the new version are ready again",
             Self::Budget => "until maxUnavailable allows it to stop",
+            Self::NoBudget => "because the old copy must stop first, which `maxUnavailable: 0` forbids",
             Self::Successor => {
                 "for a ready successor, because maxUnavailable forbids stopping first"
             }

@@ -388,6 +388,9 @@ impl Planner<'_> {
             Some(RolloutWait::Confirmation)
         } else if self.must_overlap && pick.generation != KEEP_VERSION {
             Some(RolloutWait::Retry)
+        } else if service.max_unavailable == 0 && held.waits_for.as_ref().is_some_and(|it| it.must_stop_first)
+        {
+            Some(RolloutWait::NoBudget)
         } else {
             (!pick.stop_first).then_some(RolloutWait::Successor)
         }

@@ -1,9 +1,10 @@
 //! The reason why a replica has no cluster.
 
 use codeco_protocol::api::StatusReason;
-use codeco_protocol::messages::{FilterReason, Refusal};
+use codeco_protocol::ids::ServiceName;
+use codeco_protocol::messages::{FilterReason, LastRejection, Refusal};
 
-use super::HomeReplica;
+use super::{App, HomeReplica};
 use crate::ranking::feasibility::main_obstacle;
 
 /// The reason why a replica is not placed.
@@ -33,6 +34,15 @@ impl Unplaced {
             Refusal::ServiceNameTaken(_) => Self::new(StatusReason::ServiceNameTaken, message),
             Refusal::NameTaken(_) | Refusal::HeldHere | Refusal::Other(_) => Self::other(message),
         }
+    }
+}
+
+impl App {
+    /// Returns the last rejection of a replica by a node, unless a change has since replaced the rejected version.
+    #[must_use]
+    pub fn rejection_of(&self, key: &(ServiceName, u32)) -> Option<&LastRejection> {
+        let rejection = self.replicas.get(key)?.rejection.as_deref()?;
+        self.is_up_to_date(self.service(&key.0)?, rejection.generation).then_some(rejection)
     }
 }
 

@@ -1,7 +1,9 @@
 //! A node's answers to a placement attempt: reserved, committed, its copy's status, and closed.
 
 use codeco_protocol::ids::{NodeId, ReplicaId};
-use codeco_protocol::messages::{ClosedReason, ControlMessage, Rejection, ReportOrder, RunPhase};
+use codeco_protocol::messages::{
+    ClosedReason, ControlMessage, LastRejection, Rejection, ReportOrder, RunPhase,
+};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
@@ -149,8 +151,13 @@ impl Lead {
             }
             self.record(LeadRecord::Settled { node: from, replica: replica.clone() }, out);
         }
+        let name = self.name_of(from);
         let Some(m) = self.mandates.get_mut(replica) else { return };
         let Some(p) = m.stage.placement().filter(|p| p.node == from && p.token == token) else { return };
+        if let ClosedReason::Rejected(why) = reason {
+            let reason = format!("node {}/{name} rejected it: {why}", self.config.cluster);
+            m.search.last_rejection = Some(Box::new(LastRejection::new(&reason, m.placed.generation)));
+        }
         // The node knows better than the specifications, or is of 0.3.0. The old copy must stop first.
         if *reason == ClosedReason::Occupied
             && let Some(old) = m.change.outgoing.as_mut().filter(|old| old.placement.node == from)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use codeco_protocol::demands::{PlaceRules, Priority};
 use codeco_protocol::ids::{Incarnation, NodeId, NodeName, ReplicaId};
 use codeco_protocol::messages::{
-    AppContext, HeldBrief, NodeFacts, ReplacePolicy, ReportOrder, Rollback, RunPhase,
+    AppContext, HeldBrief, LastRejection, NodeFacts, ReplacePolicy, ReportOrder, Rollback, RunPhase,
 };
 use codeco_protocol::resources::Resources;
 use codeco_protocol::scaling::RangeState;
@@ -175,6 +175,8 @@ pub(super) struct NodeSearch {
     pub(super) refused: BTreeSet<NodeId>,
     /// Number of nodes that committed and then rejected the replica since it was last ready.
     pub(super) rejections: u32,
+    /// The last of those rejections, for the home.
+    pub(super) last_rejection: Option<Box<LastRejection>>,
     /// The start of the wait for the answer to a reservation.
     pub(super) reserve_sent_at: Option<BootTime>,
     // The time since which no node has been found.

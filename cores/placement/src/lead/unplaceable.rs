@@ -116,7 +116,12 @@ impl Lead {
         if !is_first_failure && !inputs.should_hand_back() {
             return;
         }
-        let reason = ranking.reasons();
+        let mut reason = ranking.reasons();
+        if let Some(rejection) = &m.search.last_rejection
+            && ranking.candidates.iter().any(|it| it.filter_reason == Some(FilterReason::Refused))
+        {
+            reason = format!("{reason} ({})", rejection.reason);
+        }
         if is_first_failure {
             let decision = Decision { usage, failed_filters, ..self.decision(replica, ranking, None, None) };
             out.push(LeadOutput::Decided(Box::new(decision)));

@@ -90,7 +90,14 @@ impl Lead {
         };
         if let Some(reason) = reason {
             // A report has far fewer fields than a list can hold.
-            let _ = fields.set(&WaitsFor { reason, awaits_data: awaited_data.is_some() });
+            let _ = fields.set(&WaitsFor {
+                reason,
+                awaits_data: awaited_data.is_some(),
+                must_stop_first: of_replacement == Some(&WaitReason::StopNotAllowed),
+            });
+        }
+        if let Some(rejection) = m.search.last_rejection.as_deref() {
+            let _ = fields.set(rejection);
         }
         if let Some(version) = m.spec.in_place_version() {
             let _ = fields.set(&version);

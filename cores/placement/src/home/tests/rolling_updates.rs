@@ -49,6 +49,21 @@ fn pending_replica_uses_up_the_disruption_budget() {
 }
 
 #[test]
+fn update_that_must_stop_first_without_any_budget_is_reported_as_such() {
+    let rules = "disruptionBudget: {maxUnavailable: 0}";
+    for (must_stop_first, reason) in [(false, RolloutWait::Successor), (true, RolloutWait::NoBudget)] {
+        let mut fleet = Fleet::running(1, manifest(1, rules));
+        fleet.mute = vec![0];
+        fleet.apply(manifest(2, rules));
+        fleet.call(|home, _, _| {
+            let held = home.replica_mut(&replica(0)).unwrap().mandate.as_mut().unwrap();
+            held.waits_for = Some(WaitsFor { must_stop_first, ..WaitsFor::default() });
+        });
+        assert_eq!(fleet.waits(), [(0, reason)]);
+    }
+}
+
+#[test]
 fn failed_replicas_are_replaced_together_only_once_the_new_version_serves() {
     let overridden = "each: cluster, overrides: [{clusters: [edge-1, edge-2, edge-3], containers: [{name: c, image: v2}]}]";
     for spec in [per_cluster(2), manifest(1, overridden)] {

@@ -1,6 +1,7 @@
 //! Tests of the choice of the next node after a copy has ended or its node has become unreachable.
 
 use codeco_protocol::extension::Extensions;
+use codeco_protocol::messages::LastRejection;
 use codeco_protocol::usage::{CopyPromise, Promises, Use};
 
 use super::workloads::*;
@@ -53,6 +54,23 @@ fn ready_copy_resets_the_back_off_after_rejections() {
         }
         assert_eq!(find_reserve(&sent).is_some(), retries_at_once);
     }
+}
+
+#[test]
+fn reports_name_the_last_rejection_until_a_copy_is_ready() {
+    let (mut harness, workload) = (cluster_of(&[1_000; 2]), Workload::of_app(1));
+    let sent = workload.offer(&mut harness);
+    let (node, token) = find_reserve(&sent).unwrap();
+    start_reserved(&mut harness, &sent, RunPhase::Waiting);
+    let sent = harness.send_closed(node, token, ClosedReason::Rejected("no such Secret".into()));
+    start_reserved(&mut harness, &sent, RunPhase::Waiting);
+    let reported =
+        |harness: &Harness| LastRejection::find(&harness.lead.with_wait(&replica(), Extensions::NONE));
+    let rejection = reported(&harness).unwrap();
+    assert!(rejection.reason.ends_with("rejected it: no such Secret") && rejection.generation == 1);
+
+    workload.report(&mut harness, RunPhase::Ready);
+    assert_eq!(reported(&harness), None);
 }
 
 #[test]

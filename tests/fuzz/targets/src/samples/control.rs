@@ -8,8 +8,8 @@ use codeco_protocol::image_pulls::{FetchImages, ImagesState};
 use codeco_protocol::in_place::{CopyId, InPlaceVersion, UpdateInPlace, UpdatedInPlace};
 use codeco_protocol::messages::{
     BackupAnswer, BidLine, ClosedReason, ControlBatch, ControlMessage, Demand, DrainOutlook, FilterReason,
-    HeldBrief, HeldPhase, HeldReplica, NameKept, NameOffered, Namesakes, Refusal, ReplacePolicy, ReportOrder,
-    Resigned, Rollback, RunPhase, Shortage, Successor, VoteSpan, WaitsFor,
+    HeldBrief, HeldPhase, HeldReplica, LastRejection, NameKept, NameOffered, Namesakes, Refusal,
+    ReplacePolicy, ReportOrder, Resigned, Rollback, RunPhase, Shortage, Successor, VoteSpan, WaitsFor,
 };
 use codeco_protocol::run::AfterRun;
 use codeco_protocol::run::RunProgress;
@@ -165,7 +165,9 @@ pub(crate) fn control() -> Vec<ControlMessage> {
     let plain: Vec<M> = messages.iter().filter(takes_a_rollback).cloned().collect();
     messages.extend(plain.into_iter().map(|message| message.with_fields(rollback.clone())));
     let accepted = messages.iter().find(|message| matches!(message, M::Accepted { .. })).cloned();
-    let waits_for = Extensions::of(&WaitsFor { reason: "no room".into(), awaits_data: true });
+    let mut waits_for =
+        Extensions::of(&WaitsFor { reason: "no room".into(), awaits_data: true, must_stop_first: false });
+    let _ = waits_for.set(&LastRejection::new("no such Secret", 2));
     messages.extend(accepted.map(|accepted| accepted.with_fields(waits_for)));
     let apps = Namesakes::new(APP, APP);
     messages.push(M::Extension(Extension::of(&NameOffered { apps: apps.clone() })));
