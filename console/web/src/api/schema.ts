@@ -266,6 +266,10 @@ export type StatusReason =
    */
   | "ReplacementBlocked"
   /**
+   * A cluster follows another home of the application, and ignores the changes made at this one.
+   */
+  | "TwoHomes"
+  /**
    * A failed version was rolled back automatically.
    */
   | "RolledBack"
