@@ -26,6 +26,7 @@ const FIELDS: &[u16] = &[
     numbers::RUN_PROGRESS,
     numbers::AFTER_RUN,
     numbers::WAITS_FOR,
+    numbers::LAST_REJECTION,
     numbers::NEEDED_CLAIMS,
     numbers::NEEDED_PORTS,
     numbers::PROMISES,
