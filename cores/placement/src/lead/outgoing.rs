@@ -20,6 +20,8 @@ pub(super) struct OutgoingCopy {
     pub(super) placement: Placement,
     /// Generation it runs.
     pub(super) generation: u64,
+    /// Its phase when the replacement began.
+    run: RunPhase,
     /// Its node's promise to it.
     pub(super) resources: Resources,
     pub(super) requested: Resources,
@@ -60,7 +62,7 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         let Some(m) = self.mandates.get_mut(replica) else { return };
-        let generation = m.placed.generation;
+        let (generation, run) = (m.placed.generation, m.placed.run);
         m.search.cause = cause;
         m.stage = Stage::Idle;
         m.placed.run = RunPhase::Waiting;
@@ -69,6 +71,7 @@ impl Lead {
         m.change.outgoing = Some(OutgoingCopy {
             placement: p,
             generation,
+            run,
             resources: m.placed.resources.clone(),
             requested: m.placed.requested.clone(),
             channels: m.placed.channels.clone(),
@@ -108,6 +111,7 @@ impl Lead {
         m.search.destination = None;
         m.holds.on_missing_node = false;
         let Placement { node, token, .. } = outgoing.placement;
+        let last_run = outgoing.run;
         m.restore_placed(outgoing);
         if !m.placed.sources.is_empty() {
             self.following.look_soon();
@@ -115,11 +119,12 @@ impl Lead {
         m.search.idle_since = None;
         m.search.refused.clear();
         m.search.next_try = now + RETRY.max(m.pause_after_rejections());
+        // A copy that has just started is in no list of its node yet. It would be stopped if it seemed unready.
         m.placed.run = self
             .members
             .get(&node)
             .and_then(|member| member.copy(replica, token))
-            .map_or(RunPhase::Waiting, |brief| brief.run);
+            .map_or(last_run, |brief| brief.run);
         self.record(LeadRecord::Settled { node, replica: replica.clone() }, out);
         true
     }
