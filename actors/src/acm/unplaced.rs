@@ -1,4 +1,4 @@
-//! Passes the reasons why replicas have no cluster, or are rejected by nodes, from their home to a member that lists them.
+//! Passes the reasons why replicas have no cluster, are rejected by nodes or may not stop, from their home to a member that lists them.
 //!
 //! A home stores no reason, and the layout of a page cannot change. So the reasons travel as further records, which
 //! a member of 0.3.0 ignores.
@@ -10,7 +10,7 @@ use codeco_placement::home::{App, HomeRecord, Unplaced};
 use codeco_protocol::api::StatusReason;
 use codeco_protocol::extension::Extension;
 use codeco_protocol::ids::ServiceName;
-use codeco_protocol::messages::LastRejection;
+use codeco_protocol::messages::{LastRejection, WaitsFor};
 use codeco_protocol::workload::UnplacedReplicas;
 
 /// Maximum number of different messages for one application, so that it still fits into a page.
@@ -23,7 +23,8 @@ pub(super) fn records_of(app: &App) -> Vec<HomeRecord> {
         let waiting = replica.waiting.as_ref().filter(|_| replica.mandate.is_none());
         let waiting = waiting.map(|it| (it.reason, &it.message));
         let rejection = app.rejection_of(key).map(|it| (StatusReason::CannotStart, &it.reason));
-        for (reason, message) in waiting.into_iter().chain(rejection) {
+        let blocked = app.forbidden_stop(key).map(|it| (StatusReason::ReplacementBlocked, &it.reason));
+        for (reason, message) in [waiting, rejection, blocked].into_iter().flatten() {
             let group = (service, reason, message.as_str());
             let has_room = groups.len() < MESSAGES_MAX || groups.contains_key(&group);
             let group = if has_room { group } else { (service, reason, "ask its home for the details") };
@@ -60,10 +61,15 @@ pub(super) fn restore(app: &mut App, records: &[HomeRecord]) {
         let generation = spec.map_or(app.generation, |it| it.spec.generation);
         for index in group.indices {
             let Some(replica) = app.replicas.get_mut(&(service.clone(), index)) else { continue };
-            if reason == StatusReason::CannotStart {
-                replica.rejection = Some(Box::new(LastRejection::new(&group.message, generation)));
-            } else {
-                replica.waiting = Some(Unplaced::new(reason, &group.message));
+            match (reason, &mut replica.mandate) {
+                (StatusReason::CannotStart, _) => {
+                    replica.rejection = Some(Box::new(LastRejection::new(&group.message, generation)));
+                }
+                (StatusReason::ReplacementBlocked, Some(held)) => {
+                    let reason = group.message.clone();
+                    held.waits_for = Some(WaitsFor { reason, awaits_data: false, must_stop_first: true });
+                }
+                _ => replica.waiting = Some(Unplaced::new(reason, &group.message)),
             }
         }
     }

@@ -12,7 +12,7 @@ use codeco_protocol::api::{
 use serde::Serialize;
 
 use super::history::{HistoryArgs, RollbackArgs};
-use super::problems::failure_of;
+use super::problems::{failure_of, section as section_of_problems};
 use super::restart::RestartArgs;
 use super::waiting::Waiter;
 use super::{AppArg, now};
@@ -93,7 +93,11 @@ impl StatusArgs {
         let printed = match self.output.yaml() {
             Some(as_yaml) => session.write_value(&Status::of(app), as_yaml),
             None => {
-                write!(session.stdout, "{}", status(&app, self.output == Output::Wide)).map_err(Failure::from)
+                // A failure is printed as the error.
+                let problems =
+                    if verdict.is_ok() { section_of_problems(&client, &app) } else { String::new() };
+                write!(session.stdout, "{}{problems}", status(&app, self.output == Output::Wide))
+                    .map_err(Failure::from)
             }
         };
         // A closed output must not hide the failure from a pipeline.

@@ -119,12 +119,12 @@ fn step(reason: StatusReason) -> &'static str {
             "add or free a node that can run the replica, or scale its service to 0; `codeco uncordon` cancels the drain"
         }
         R::ReplacementBlocked => {
-            "add or free a node that can run the new copy, or undo the change; if the old copy must stop first, \
-             raise `maxUnavailable`"
+            "raise `maxUnavailable` if the old copy must stop first; otherwise add or free a node that can run the \
+             new copy, or undo the change"
         }
         R::TwoHomes => {
-            "start that member or restore the network to it; the two homes then keep the latest change. Running \
-             replicas are not affected"
+            "restore the network between this home and the adopter, or start the adopter again; the two then keep \
+             the latest change. `codeco get apps` at an agent of that cluster names the adopter"
         }
         R::RolledBack => {
             "the previous version is running again; read in the app's events why the new replicas did not stay ready, and \
@@ -154,6 +154,12 @@ pub(super) fn advise(
     let step = step(problem.cause.unwrap_or(problem.reason));
     let next = match (problem.reason, object) {
         (StatusReason::RolloutStopped, Some(object)) => revert_in_object(object),
+        // A replica that has gone back to the last good version does not try again by itself.
+        (StatusReason::RolloutStopped, None) if problem.cause == Some(StatusReason::CannotStart) => format!(
+            "fix that cause in the manifest, or fix it in the cluster and run `{}`; or roll back with `{}`",
+            commands.on_app("restart"),
+            commands.on_app("rollback")
+        ),
         // This version has run before, so the previous one may be no better.
         (StatusReason::RolloutStopped, None) if state.rollback.is_some() => {
             format!("{step}; or choose a version that worked from `{}`", commands.on_app("history"))

@@ -58,18 +58,22 @@ impl Lineage {
         let names = |is_wanted: &dyn Fn(&ServiceSpec) -> bool| {
             services().filter(|service| is_wanted(service)).map(|service| service.name.clone()).collect()
         };
-        let mut blocked = BTreeSet::new();
+        let mut blocked: BTreeSet<_> =
+            app.replicas.keys().filter(|key| app.forbidden_stop(key).is_some()).cloned().collect();
         for (service, progress) in changes {
-            let unplaceable = progress.waits.iter().filter(|(_, wait)| {
-                matches!(wait, RolloutWait::Room | RolloutWait::Data | RolloutWait::NoBudget)
-            });
+            let unplaceable = progress
+                .waits
+                .iter()
+                .filter(|(_, wait)| matches!(wait, RolloutWait::Room | RolloutWait::Data));
             let indices = unplaceable.map(|(index, _)| *index).chain(app.stalled(service));
             blocked.extend(indices.map(|index| (service.clone(), index)));
         }
         Self {
             keeps_workloads,
             restored: if keeps_workloads { None } else { repeated.or_else(|| earlier.find(is_restored)) },
-            failed_versions: names(&|service| app.has_failed_version(service)),
+            failed_versions: names(&|service| {
+                app.has_failed_version(service) || app.stalled(&service.name).is_some()
+            }),
             has_unfinished_waves: app.has_unfinished_waves(),
             may_wait: names(&|service| service.spec.start_within().is_some()),
             jobs: names(&|service| service.spec.is_job() && service.spec.ends_run_on_failure()),

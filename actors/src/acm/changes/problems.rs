@@ -197,7 +197,7 @@ fn predicate(reason: StatusReason, row: &ReplicaView) -> String {
         R::HomeUnreachable => "has no known node, and its home is unreachable".into(),
         R::SourceUnknown => "is running, but the state of its source is not known".into(),
         R::DrainBlocked => format!("blocks the drain of {node}, because no other node can take it over"),
-        R::ReplacementBlocked => "cannot be replaced, because its new copy cannot be placed".into(),
+        R::ReplacementBlocked => "cannot be replaced".into(),
         _ => "is not ready".into(),
     }
 }

@@ -386,10 +386,9 @@ impl Planner<'_> {
             Some(RolloutWait::Room)
         } else if app.unconfirmed_rollback(service, held).is_some() {
             Some(RolloutWait::Confirmation)
-        } else if self.must_overlap && pick.generation != KEEP_VERSION {
+        } else if self.must_overlap(index) && pick.generation != KEEP_VERSION {
             Some(RolloutWait::Retry)
-        } else if service.max_unavailable == 0 && held.waits_for.as_ref().is_some_and(|it| it.must_stop_first)
-        {
+        } else if app.forbidden_stop(&(service.name.clone(), index)).is_some() {
             Some(RolloutWait::NoBudget)
         } else {
             (!pick.stop_first).then_some(RolloutWait::Successor)

@@ -2,7 +2,7 @@
 
 use codeco_protocol::api::StatusReason;
 use codeco_protocol::ids::ServiceName;
-use codeco_protocol::messages::{FilterReason, LastRejection, Refusal};
+use codeco_protocol::messages::{FilterReason, LastRejection, Refusal, WaitsFor};
 
 use super::{App, HomeReplica};
 use crate::ranking::feasibility::main_obstacle;
@@ -43,6 +43,14 @@ impl App {
     pub fn rejection_of(&self, key: &(ServiceName, u32)) -> Option<&LastRejection> {
         let rejection = self.replicas.get(key)?.rejection.as_deref()?;
         self.is_up_to_date(self.service(&key.0)?, rejection.generation).then_some(rejection)
+    }
+
+    /// Returns the wait of a replica that must stop for its replacement, if its service never allows that.
+    #[must_use]
+    pub fn forbidden_stop(&self, key: &(ServiceName, u32)) -> Option<&WaitsFor> {
+        let held = self.replicas.get(key)?.mandate.as_ref()?;
+        let is_forbidden = held.rolling.is_some() && self.service(&key.0)?.max_unavailable == 0;
+        held.waits_for.as_ref().filter(|wait| wait.must_stop_first && is_forbidden)
     }
 }
 
