@@ -235,6 +235,11 @@ pub(crate) fn is_broken(spec: &WorkloadSpec) -> bool {
     spec.containers.iter().any(|container| container.image.starts_with(BROKEN_IMAGE))
 }
 
+/// Returns `true` for the bad versions that nodes reject, as for a missing `ConfigMap`.
+pub(crate) fn is_rejected(spec: &WorkloadSpec) -> bool {
+    is_broken(spec) && !spec.is_job() && spec.containers[0].image.ends_with(['1', '4', '7'])
+}
+
 /// Gives the first service a version that crashes after it has become ready.
 pub(super) fn make_crashing(manifest: &mut CodecoApp) {
     manifest.spec.services[0].pod_spec.containers[0].image = Some(format!("{CRASHING_IMAGE}1"));

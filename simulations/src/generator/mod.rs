@@ -21,7 +21,9 @@ mod scaling;
 pub(crate) mod sites;
 pub(crate) mod sources;
 
-pub(crate) use changes::{Change, is_broken, is_crashing, is_mistaken, mend, read_stored, repeated};
+pub(crate) use changes::{
+    Change, is_broken, is_crashing, is_mistaken, is_rejected, mend, read_stored, repeated,
+};
 pub(crate) use dice::Dice;
 pub use drawn::Drawn;
 pub(crate) use drawn::Sight;

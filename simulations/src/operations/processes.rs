@@ -9,7 +9,7 @@ use codeco_protocol::workload::{RestartPolicy, Workload};
 use crate::engine::invariant::Violation;
 use crate::engine::ports::check_ports;
 use crate::engine::runtime::{Exit, Process, State};
-use crate::generator::{Dice, Sight, is_broken, is_crashing, sites};
+use crate::generator::{Dice, Sight, is_broken, is_crashing, is_rejected, sites};
 use crate::operations::Environment;
 use crate::oracles::Observation;
 use crate::places::{has_claim, has_data};
@@ -92,6 +92,15 @@ fn start(world: &mut impl Environment, host: usize, id: u64) -> Result<(), Viola
         world.trace(format_args!("node {host} lacks the claim of {}", copy.replica));
         let rejection = Rejection::NoVolume(format!("no claim {}", sites::CLAIM));
         return report(world, host, copy, RuntimeFact::Rejected(rejection));
+    }
+    if is_rejected(&copy.spec) {
+        runtime.remove(&copy.replica, copy.token);
+        return report(
+            world,
+            host,
+            copy,
+            RuntimeFact::Rejected(Rejection::NoObject("no settings".to_owned())),
+        );
     }
     if process.needs_lease() && !has_lease {
         runtime.remove(&copy.replica, copy.token);

@@ -5,6 +5,7 @@ mod drains;
 mod in_place;
 mod overrides;
 mod places;
+mod rejected;
 mod rollbacks;
 mod sites;
 mod soaks;

@@ -17,7 +17,7 @@ use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{FleetRules, RolloutView, load_manifests};
 use codeco_protocol::demands::HOSTNAME_LABEL;
 use codeco_protocol::ids::{AppUid, ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
-use codeco_protocol::messages::{Addressee, ControlMessage};
+use codeco_protocol::messages::{Addressee, ControlMessage, Rejection};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Term, Token};
 use codeco_protocol::units::{BootTime, Bytes, Micros, MilliCpu, WallTime};
@@ -28,7 +28,8 @@ const APP: AppUid = AppUid(1);
 /// Midnight in UTC, on 1 January 2027.
 const MIDNIGHT: WallTime = WallTime(1_798_761_600_000);
 const STEP_SECONDS: u64 = 2;
-/// Time that a copy takes to start. The image `bad` then fails, `job` finishes, and `hang` never gets ready.
+/// Time that a copy takes to start. The image `bad` then fails, `job` finishes, `hang` never gets ready, and
+/// nodes reject `rejected`.
 const START: Micros = Micros::from_secs(2);
 /// Interval at which the running copies of the image `crash` exit and are restarted.
 const CRASH_SECONDS: u64 = 12;
@@ -433,11 +434,14 @@ impl Fleet {
                 let fact = match image.as_str() {
                     "bad" => RuntimeFact::Failed,
                     "job" => RuntimeFact::Finished,
+                    "rejected" => RuntimeFact::Rejected(Rejection::NoObject("no such ConfigMap".to_owned())),
                     _ => RuntimeFact::Ready,
                 };
                 inputs.push(LedgerInput::Runtime { replica: replica.clone(), token: *token, fact });
             }
         }
+        let copies = &mut self.sites[site].nodes[member - 1].copies;
+        copies.retain(|_, (image, due)| image != "rejected" || due.is_some());
         inputs.into_iter().for_each(|input| self.feed_ledger(site, member, input));
     }
 

@@ -205,8 +205,9 @@ impl Home {
                     .last_good
                     .get(key.0.as_str())
                     .is_some_and(|good| running > good.service.spec.generation);
-                let is_given_up =
-                    running >= newest.spec.generation || (is_after_last_good && held.is_broken(&newest.spec));
+                let is_given_up = running >= newest.spec.generation
+                    || (is_after_last_good && held.is_broken(&newest.spec))
+                    || (app.is_last_good(newest, running) && app.rejection_of(key).is_some());
                 pick.generation == KEEP_VERSION && is_given_up
             }
             (None, Some(_)) | (Some(_), None) => false,

@@ -368,11 +368,10 @@ impl Home {
             held.confirmed_rollback = report.rollback.or(held.confirmed_rollback);
             self.reset_bounds(replica, mandate, generation, out);
         }
-        // A new assignment begins without a rejection, so only a copy that serves ends the last one.
-        if let Some(entry) = self.replica_mut(replica)
-            && (report.rejection.is_some() || is_available(report.run))
-        {
-            entry.rejection = report.rejection.map(Box::new);
+        if let Some(entry) = self.replica_mut(replica) {
+            // A new assignment begins without a rejection, so the last one stands until its version serves.
+            entry.rejection = report.rejection.map(Box::new).or(entry.rejection.take());
+            entry.rejection.take_if(|it| is_available(report.run) && generation >= it.generation);
         }
         self.note_range_report(now, replica, mandate, report.range);
         if is_available(report.run) {

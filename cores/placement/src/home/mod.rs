@@ -274,7 +274,7 @@ pub struct HomeReplica {
     failed: Option<u64>,
     /// The reason why the replica is not placed.
     pub waiting: Option<Unplaced>,
-    /// The last rejection by a node, until a copy serves.
+    /// The last rejection by a node, until the rejected version serves.
     pub rejection: Option<Box<LastRejection>>,
     wait: shifting::Wait,
     /// The cluster that is to add a node for it.

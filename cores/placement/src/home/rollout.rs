@@ -10,6 +10,8 @@
 //! and no longer is. Until the new version has served, copies that are not serving also wait for their turn:
 //! they may just be starting after the loss of a node.
 //!
+//! A copy that its node rejects is gone at once. The rejection stands in for it, so such a rollout stops too.
+//!
 //! A stopped rollout blocks no drain: copies move in the version that they have, and a broken new copy that is in the
 //! way gives place to the last good version (`last_good.rs`).
 //!
@@ -68,8 +70,8 @@ struct Planner<'a> {
     service: &'a ServiceSpec,
     /// True if the newest generation serves somewhere, so that deselected places may lose their replicas.
     may_remove: bool,
-    /// True if the newest version has stalled and serves nowhere. No serving copy stops for it then.
-    must_overlap: bool,
+    /// True if the newest version has stalled and serves nowhere.
+    has_failed_everywhere: bool,
     step: RolloutStep,
 }
 
@@ -84,6 +86,16 @@ impl Planner<'_> {
 
     fn wait(&mut self, index: u32, reason: RolloutWait) {
         self.step.waits.insert(index, reason);
+    }
+
+    /// Returns `true` if nodes reject the newest version of a replica.
+    fn is_rejected(&self, index: u32) -> bool {
+        self.app.rejection_of(&(self.service.name.clone(), index)).is_some()
+    }
+
+    /// Returns `true` if a replica's serving copy must not stop for the newest version, which has failed.
+    fn must_overlap(&self, index: u32) -> bool {
+        self.has_failed_everywhere || (self.app.has_failed_version(self.service) && self.is_rejected(index))
     }
 
     /// Returns the indices of the replicas, in groups that share a budget.
@@ -301,7 +313,7 @@ impl Planner<'_> {
             self.wait(index, RolloutWait::Cluster);
         } else if let Some(reason) = keeps_version_for.filter(|_| !is_due) {
             self.wait(index, reason);
-        } else if let Some(reason) = pick.and_then(|pick| self.wait_of_picked(held, pick)) {
+        } else if let Some(reason) = pick.and_then(|pick| self.wait_of_picked(index, held, pick)) {
             self.wait(index, reason);
         }
         if is_due {
@@ -332,11 +344,13 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns `true` if a picked replica's new copy does not become ready, or fits nowhere.
+    /// Returns `true` if a picked replica's new copy does not become ready, is rejected, or fits nowhere.
     fn is_update_stuck(&self, index: u32, held: &HomeMandate) -> bool {
         let Self { app, service, .. } = *self;
         let newest = service.spec.generation;
-        let is_stuck = if app.running_generation(service, held) >= Some(newest) {
+        let is_stuck = if self.is_rejected(index) && app.has_failed_version(service) {
+            held.rolling.is_some_and(|pick| pick.generation == newest)
+        } else if app.running_generation(service, held) >= Some(newest) {
             held.is_broken(&service.spec)
         } else {
             held.rolling.is_some_and(|pick| pick.generation == newest)
@@ -353,8 +367,11 @@ impl Planner<'_> {
         }
         if app.running_generation(service, held) >= Some(service.spec.generation) {
             return held.leaving == DrainOutlook::MovableInCluster
-                && self.is_update_stuck(index, held)
+                && (self.is_update_stuck(index, held) || self.is_rejected(index))
                 && app.last_good_for(&(service.name.clone(), index), &held.cluster).is_some();
+        }
+        if self.is_rejected(index) && home.is_leaving(held) {
+            return true;
         }
         let is_arriving = matches!(held.phase, Some(RunPhase::Waiting | RunPhase::Starting))
             && !held.is_stuck(&service.spec);
@@ -375,7 +392,7 @@ impl Planner<'_> {
     }
 
     /// Returns what a picked replica waits for while its old copy still serves.
-    fn wait_of_picked(&self, held: &HomeMandate, pick: Pick) -> Option<RolloutWait> {
+    fn wait_of_picked(&self, index: u32, held: &HomeMandate, pick: Pick) -> Option<RolloutWait> {
         let Self { home, app, service, .. } = *self;
         let is_old = home.is_leaving(held) || app.running_generation(service, held) < Some(pick.generation);
         if !is_old || !home.is_serving(held) {
@@ -403,10 +420,11 @@ impl Planner<'_> {
         // Those already picked come first. Then those that are not serving, which cost no availability.
         candidates.sort_unstable_by_key(|it| (it.pick.is_none(), it.health == Health::Serving, it.index));
         for candidate in &candidates {
-            let mut outcome = budget.try_pick(service, candidate, self.must_overlap);
+            let must_overlap = self.must_overlap(candidate.index);
+            let mut outcome = budget.try_pick(service, candidate, must_overlap);
             if outcome.is_err() && candidate.is_outdated && candidate.is_to_move {
                 let as_it_is = Candidate { generation: KEEP_VERSION, is_outdated: false, ..*candidate };
-                outcome = budget.try_pick(service, &as_it_is, self.must_overlap).or(outcome);
+                outcome = budget.try_pick(service, &as_it_is, must_overlap).or(outcome);
             }
             match outcome {
                 Ok(pick) if candidate.pick == Some(pick) => {}
@@ -490,10 +508,16 @@ impl Home {
         let may_remove = service.spec.each().is_some() && self.serves_somewhere(app, service);
         // With a budget for each cluster, the waves decide how many clusters may fail.
         let is_per_cluster = service.spec.each().is_some() && app.has_waves(service);
-        let must_overlap =
+        let has_failed_everywhere =
             app.has_failed_version(service) && !is_per_cluster && !self.is_change_serving(app, service);
-        let mut planner =
-            Planner { home: self, app, service, may_remove, must_overlap, step: RolloutStep::default() };
+        let mut planner = Planner {
+            home: self,
+            app,
+            service,
+            may_remove,
+            has_failed_everywhere,
+            step: RolloutStep::default(),
+        };
         // A service that is placed near other services, its leaders, waits until they have finished their
         // rollout.
         let mut leaders = leaders_of(&app.spec.services, &app.spec.context.channels, service)
@@ -510,6 +534,10 @@ impl Home {
                 planner.count(index, &mut budget);
             }
             planner.spend(budget);
+        }
+        if app.last_good.contains_key(service.name.as_str()) {
+            let rejected = app.wanted(service).find(|index| planner.is_rejected(*index));
+            planner.step.awaited = rejected.or(planner.step.awaited);
         }
         planner.step
     }

@@ -154,7 +154,10 @@ impl Lead {
         let name = self.name_of(from);
         let Some(m) = self.mandates.get_mut(replica) else { return };
         let Some(p) = m.stage.placement().filter(|p| p.node == from && p.token == token) else { return };
-        if let ClosedReason::Rejected(why) = reason {
+        // The eviction of a copy that has run says nothing against its version.
+        if let ClosedReason::Rejected(why) = reason
+            && matches!(m.placed.run, RunPhase::Waiting | RunPhase::Starting)
+        {
             let reason = format!("node {}/{name} rejected it: {why}", self.config.cluster);
             m.search.last_rejection = Some(Box::new(LastRejection::new(&reason, m.placed.generation)));
         }

@@ -98,6 +98,29 @@ impl Lead {
         }
     }
 
+    /// Gives up a version that nodes reject, if the old copy must move and the home offers the version of that copy.
+    pub(super) fn abandon_rejected(&mut self, now: BootTime, offer: &Offer, out: &mut Vec<LeadOutput>) {
+        let Some(m) = self.mandates.get(&offer.replica) else { return };
+        let Stage::Held(copy) = m.stage else { return };
+        let is_requested =
+            offer.permission.1 == Some(copy.token) && offer.spec.generation == m.placed.generation;
+        if !is_requested
+            || !m.is_outdated()
+            || m.search.last_rejection.is_none()
+            || !self.must_leave_node(&offer.replica)
+            || self.rule_against_offer(offer).is_some()
+        {
+            return;
+        }
+        let rollback = Rollback { restored: offer.spec.generation, newest: m.spec.generation };
+        if let Some(m) = self.mandates.get_mut(&offer.replica) {
+            m.reporting.rollback = Some(rollback);
+            m.search.rejections = 0;
+            m.search.next_try = now;
+        }
+        self.restore_spec(now, offer, out);
+    }
+
     /// Journals the offer's specification in place of a later one, and leaves the copy as it is.
     fn restore_spec(&mut self, now: BootTime, offer: &Offer, out: &mut Vec<LeadOutput>) {
         let replica = &offer.replica;
