@@ -1,4 +1,4 @@
-//! Passes the reasons why replicas have no cluster, are rejected by nodes or may not stop, from their home to a member that lists them.
+//! Passes the reasons why replicas do not start or change from their home to a member that lists them.
 //!
 //! A home stores no reason, and the layout of a page cannot change. So the reasons travel as further records, which
 //! a member of 0.3.0 ignores.

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use codeco_protocol::api::OnReconnect;
+use codeco_protocol::api::{DataPolicy, OnReconnect};
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::*;
 use crate::home::{KEEP_VERSION, Pick};
+use crate::testing::{CLAIM, pod_with};
 
 const LOST_AFTER: Micros = Micros::from_secs(20);
 
@@ -485,6 +486,26 @@ fn change_to_fence_is_withheld_until_a_recalled_copy_is_returned() {
     assert!(fixture.notes.contains(&HomeNote::Reconciled(replica(0), cluster(WEST), cluster(EAST))));
     fixture.apply(spec(PartitionPolicy::Fence, OnReconnect::KeepNewest));
     assert_eq!(offered_generations(&fixture.advance(Micros::from_secs(11))), [(WEST, KEEP_VERSION)]);
+}
+
+#[test]
+fn copy_that_yields_after_a_reconnect_has_its_data_reported() {
+    let mut with_data = spec(PartitionPolicy::Autonomous, OnReconnect::KeepOriginal);
+    with_data.services[0].spec.pod_spec_json = pod_with(CLAIM);
+    with_data.services[0].spec.set_data_policy(DataPolicy::LeaveBehind).unwrap();
+    let mut fixture = Fixture::new();
+    let asked = fixture.apply(with_data);
+    fixture.answer_bids(&asked, EAST);
+    fixture.report_ready(EAST, 1, 1);
+    for _ in 0..40 {
+        let asked = fixture.advance(Micros::from_secs(1));
+        fixture.answer_bids(&asked, WEST);
+    }
+    fixture.report_ready(WEST, 2, 1);
+    fixture.report_ready(EAST, 1, 1);
+    let is_left_in_the_west =
+        |note: &HomeNote| matches!(note, HomeNote::DataLeft(_, _, from, _) if *from == cluster(WEST));
+    assert!(fixture.notes.iter().any(is_left_in_the_west), "{:?}", fixture.notes);
 }
 
 #[test]
