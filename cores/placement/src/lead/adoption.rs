@@ -246,9 +246,11 @@ impl Lead {
             {
                 false
             }
-            // Another copy has served since this one was given up, and has the newer data.
-            Some(_)
-                if self.is_owed(node, replica, token)
+            // Another copy has served since this one was given up, and has the newer data. A node that was forgotten
+            // owes nothing, so only the tokens show that.
+            Some(m)
+                if (self.is_owed(node, replica, token)
+                    || m.search.last.is_some_and(|last| token < last.token))
                     && self.tied_node(replica).is_some_and(|it| it.id != node) =>
             {
                 false

@@ -466,20 +466,25 @@ fn adopter_that_gives_the_cluster_another_index_finds_its_data() {
 
 #[test]
 fn earlier_copy_that_returns_does_not_draw_a_replica_away_from_its_newer_data() {
-    let spec = WorkloadSpec { partition: PartitionPolicy::Autonomous, ..with_volume(HOST_PATH) };
-    // The first copy is lost before it has served, so the next one may start elsewhere.
-    let mut site = Site::starting(spec, |_| {});
-    let first_copy = site.copy;
-    let first_node = site.switch_off(N1);
-    assert_eq!(site.start_next(), Some(N2));
-    site.step();
-    site.switch_off(N2);
-    site.nodes.insert(MemberId(3), facts(MemberId(3), 900));
-    assert_eq!(site.start_next(), None);
-    site.nodes.insert(N1, first_node);
-    site.copy = first_copy;
-    assert_eq!(site.start_next(), None);
-    assert_eq!(site.harness.lead.tied_node(&replica()).map(|node| node.id), Some(N2));
+    for is_forgotten in [false, true] {
+        let spec = WorkloadSpec { partition: PartitionPolicy::Autonomous, ..with_volume(HOST_PATH) };
+        // The first copy is lost before it has served, so the next one may start elsewhere.
+        let mut site = Site::starting(spec, |_| {});
+        let first_copy = site.copy;
+        let first_node = site.switch_off(N1);
+        assert_eq!(site.start_next(), Some(N2));
+        site.step();
+        if is_forgotten {
+            forget_node(&mut site.harness, N1, false).unwrap();
+        }
+        site.switch_off(N2);
+        site.nodes.insert(MemberId(3), facts(MemberId(3), 900));
+        assert_eq!(site.start_next(), None);
+        site.nodes.insert(N1, first_node);
+        site.copy = first_copy;
+        assert_eq!(site.start_next(), None);
+        assert_eq!(site.harness.lead.tied_node(&replica()).map(|node| node.id), Some(N2));
+    }
 }
 
 /// Returns the pod specs that a journal holds.
