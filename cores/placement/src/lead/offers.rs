@@ -268,6 +268,8 @@ impl Lead {
                     PlacementHolds { unleased: changed.holds.unleased, finished: None, ..saved.holds };
                 changed.reporting = HomeExchange { accepted: false, ..saved.reporting };
                 (changed.search.cause, changed.search.next_try) = (Cause::Outdated, now);
+                // The back-off of the last version would also delay the return of this one to its home.
+                changed.search.rejections = 0;
                 changed.search.refused.clear();
             }
             self.wait_for_first_run(&replica, out);

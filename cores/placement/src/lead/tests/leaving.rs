@@ -137,6 +137,19 @@ fn replica_rejected_by_every_node_backs_off_and_is_handed_back() {
 }
 
 #[test]
+fn new_version_does_not_inherit_the_back_off_of_a_rejected_one() {
+    let mut harness = Harness::with_nodes();
+    let (node, token) = harness.place_replica(PartitionPolicy::Autonomous);
+    harness.lead.mandates.get_mut(&replica()).unwrap().search.rejections = 4;
+    harness.send_closed(node, token, ClosedReason::Rejected("no such Secret".into()));
+    let (node, token) = find_reserve(&harness.send_offer(1, 2, PartitionPolicy::Autonomous)).unwrap();
+    harness.receive(node, M::Reserved { replica: replica(), token });
+    harness.receive(node, M::Committed { replica: replica(), token });
+    let sent = harness.send_closed(node, token, ClosedReason::Rejected("no such Secret".into()));
+    assert!(find_reserve(&sent).is_some(), "the first retry is immediate");
+}
+
+#[test]
 fn search_for_the_node_of_a_volume_does_not_pause() {
     let mut harness = Harness::with_nodes();
     for node in 10..16 {
