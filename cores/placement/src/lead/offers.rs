@@ -110,7 +110,6 @@ impl Lead {
                 self.merge_in_place_parts(&mut offer, out);
                 self.follow_terms(now, &offer, out);
                 self.abandon_update(now, &offer, out);
-                self.abandon_rejected(now, &offer, out);
                 let offer = self.follow_rollback(now, offer, out);
                 self.handle_repeated_offer(now, offer, out);
             }

@@ -73,52 +73,40 @@ impl Lead {
         offer
     }
 
-    /// Abandons an update that holds up a drain or a failover, if the home offers an earlier version in place of the unready copy.
+    /// Abandons a failed update that holds up a drain or a failover, if the home offers an earlier version for the
+    /// present copy. That copy is the unready new one, or the old one if nodes reject the new version.
     pub(super) fn abandon_update(&mut self, now: BootTime, offer: &Offer, out: &mut Vec<LeadOutput>) {
         let Some(m) = self.mandates.get(&offer.replica) else { return };
         let Stage::Held(copy) = m.stage else { return };
-        let is_requested = offer.permission.1 == Some(copy.token)
-            && (KEEP_VERSION + 1..m.placed.generation).contains(&offer.spec.generation);
-        if !is_requested
-            || is_available(m.placed.run)
-            || self.leaving_status(now, &offer.replica) != DrainOutlook::MovableInCluster
-            || self.rule_against_offer(offer).is_some()
-        {
+        let restored = offer.spec.generation;
+        let has_new_copy = (KEEP_VERSION + 1..m.placed.generation).contains(&restored);
+        let is_in_the_way = if has_new_copy {
+            !is_available(m.placed.run)
+                && self.leaving_status(now, &offer.replica) == DrainOutlook::MovableInCluster
+        } else {
+            restored == m.placed.generation
+                && m.is_outdated()
+                && m.search.last_rejection.is_some()
+                && self.must_leave_node(&offer.replica)
+        };
+        let is_requested = offer.permission.1 == Some(copy.token);
+        if !is_requested || !is_in_the_way || self.rule_against_offer(offer).is_some() {
             return;
         }
-        let rollback = Rollback { restored: offer.spec.generation, newest: m.placed.generation };
+        let newest = if has_new_copy { m.placed.generation } else { m.spec.generation };
         if let Some(m) = self.mandates.get_mut(&offer.replica) {
-            m.reporting.rollback = Some(rollback);
+            m.reporting.rollback = Some(Rollback { restored, newest });
         }
         self.restore_spec(now, offer, out);
-        if let Some(m) = self.mandates.get_mut(&offer.replica) {
+        let Some(m) = self.mandates.get_mut(&offer.replica) else { return };
+        if has_new_copy {
             m.search.cause = if m.lacks_serving_predecessor() { Cause::NodeLost } else { Cause::Drained };
             m.stage.close();
             m.placed.next_send = now;
-        }
-    }
-
-    /// Gives up a version that nodes reject, if the old copy must move and the home offers the version of that copy.
-    pub(super) fn abandon_rejected(&mut self, now: BootTime, offer: &Offer, out: &mut Vec<LeadOutput>) {
-        let Some(m) = self.mandates.get(&offer.replica) else { return };
-        let Stage::Held(copy) = m.stage else { return };
-        let is_requested =
-            offer.permission.1 == Some(copy.token) && offer.spec.generation == m.placed.generation;
-        if !is_requested
-            || !m.is_outdated()
-            || m.search.last_rejection.is_none()
-            || !self.must_leave_node(&offer.replica)
-            || self.rule_against_offer(offer).is_some()
-        {
-            return;
-        }
-        let rollback = Rollback { restored: offer.spec.generation, newest: m.spec.generation };
-        if let Some(m) = self.mandates.get_mut(&offer.replica) {
-            m.reporting.rollback = Some(rollback);
+        } else {
             m.search.rejections = 0;
             m.search.next_try = now;
         }
-        self.restore_spec(now, offer, out);
     }
 
     /// Journals the offer's specification in place of a later one, and leaves the copy as it is.
