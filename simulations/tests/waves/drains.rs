@@ -87,3 +87,25 @@ fn installation_that_has_stopped_at_a_drained_node_goes_on_after_uncordon() {
     }
     fleet.run_until(|fleet| fleet.copies() == [1, 1]);
 }
+
+#[test]
+fn successor_that_fails_in_a_drain_is_no_stopped_rollout() {
+    let is_stalled = |fleet: &Fleet| fleet.app().stalled(&"web".parse().unwrap()).is_some();
+    let is_stopped = |fleet: &Fleet| fleet.app().has_stopped_rollout(&fleet.app().spec.services[0]);
+    let mut fleet = Fleet::new(1, 2);
+    fleet.apply("v1", "partitionPolicy: fence");
+    fleet.run(20);
+    fleet.drain_node(0);
+    fleet.run_until(|fleet| fleet.starts.len() == 2);
+    fleet.crash_copies(0);
+    fleet.run_until(is_stalled);
+    assert!(!is_stopped(&fleet));
+
+    // The first version never served, so there is no last good one to tell of the rollout.
+    let mut fleet = Fleet::new(1, 2);
+    fleet.apply("hang", "");
+    fleet.run(20);
+    fleet.apply("bad", "");
+    fleet.run_until(is_stalled);
+    assert!(is_stopped(&fleet));
+}

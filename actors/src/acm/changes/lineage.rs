@@ -71,9 +71,7 @@ impl Lineage {
         Self {
             keeps_workloads,
             restored: if keeps_workloads { None } else { repeated.or_else(|| earlier.find(is_restored)) },
-            failed_versions: names(&|service| {
-                app.has_failed_version(service) || app.stalled(&service.name).is_some()
-            }),
+            failed_versions: names(&|service| app.has_stopped_rollout(service)),
             has_unfinished_waves: app.has_unfinished_waves(),
             may_wait: names(&|service| service.spec.start_within().is_some()),
             jobs: names(&|service| service.spec.is_job() && service.spec.ends_run_on_failure()),

@@ -344,6 +344,7 @@ impl Home {
         };
         let Some(entry) = self.replica_mut(replica).filter(is_current) else { return };
         entry.declined.clear();
+        entry.served = generation;
         match has_data {
             Some(true) => entry.data = DataCluster::In(cluster.clone()),
             // Known data outlasts a version without volumes, which may be rolled back.

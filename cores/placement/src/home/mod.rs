@@ -268,6 +268,8 @@ pub struct HomeReplica {
     moves_for_update: Option<u64>,
     /// The generation of the update during which a cluster last gave the replica back.
     declined_update: Option<u64>,
+    /// The last generation in which this home has seen the replica serve, or 0.
+    served: u64,
     /// The last generation under which the replica finished.
     finished: Option<u64>,
     /// The last generation under which the replica, a job without a schedule, failed for good.

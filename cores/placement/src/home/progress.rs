@@ -277,6 +277,14 @@ impl App {
     pub fn stalled(&self, service: &ServiceName) -> Option<u32> {
         self.stalls.get(service).filter(|stall| stall.is_reported).map(|stall| stall.copy.index)
     }
+
+    /// Returns `true` if the newest version has stalled or failed. A replica that has served in that version and
+    /// stalls on its way to another node is a blocked drain instead.
+    #[must_use]
+    pub fn has_stopped_rollout(&self, service: &ServiceSpec) -> bool {
+        let stalled = self.stalled(&service.name).and_then(|index| self.replica(&service.name, index));
+        self.has_failed_version(service) || stalled.is_some_and(|it| !self.is_up_to_date(service, it.served))
+    }
 }
 
 #[cfg(test)]
