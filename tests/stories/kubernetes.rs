@@ -145,6 +145,8 @@ fn applications_from_kubectl_run_and_survive_an_api_server_outage() {
         events.lines().any(|line| line.contains("AppRefused") && line.contains("serviceName")),
         "{events}"
     );
+    let status = fleet.codeco(&["status"]).unwrap();
+    assert!(status.contains("CodecoApp default/wrong was not applied"), "{status}");
 
     let before = fleet.replicas().unwrap();
     cluster.kill(KubernetesComponent::ApiServer);

@@ -9,16 +9,20 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use codeco_api::feed::{Attention, AttentionCause};
+use codeco_api::feed::{Attention, AttentionCause, Subject, SubjectKind};
 use codeco_api::fleet::ApiError;
 use codeco_fabric::clock::wall_now;
 use codeco_protocol::api::{ObjectView, codes, rfc3339};
 use codeco_protocol::atomic_file::{self, Durability};
+use codeco_protocol::ids::Namespace;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// The file in a hub's state folder.
 pub const FILE: &str = "kubernetes-objects.json";
+
+/// Maximum number of refused objects that a summary lists.
+const REFUSALS_MAX: usize = 20;
 
 /// The namespace and name of an object.
 pub type Key = (String, String);
@@ -29,6 +33,9 @@ struct Entry {
     revision: String,
     /// The author, time and reason of the last bypass of this revision.
     bypass: Option<String>,
+    /// The reason why the hub has not applied this revision. The controller finds it again after a restart.
+    #[serde(skip)]
+    refusal: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -64,8 +71,15 @@ impl KubernetesObjects {
     pub fn insert(&self, key: Key, revision: String) {
         let mut known = self.known.lock();
         if known.entries.get(&key).is_none_or(|entry| entry.revision != revision) {
-            known.entries.insert(key, Entry { revision, bypass: None });
+            known.entries.insert(key, Entry { revision, bypass: None, refusal: None });
             known.is_unsaved = true;
+        }
+    }
+
+    /// Notes why the hub has not applied an object, or that it has.
+    pub fn set_refusal(&self, key: &Key, reason: Option<String>) {
+        if let Some(entry) = self.known.lock().entries.get_mut(key) {
+            entry.refusal = reason;
         }
     }
 
@@ -156,9 +170,9 @@ impl KubernetesObjects {
         })
     }
 
-    /// Replaces the advice for stopped rollouts of applications that have an object, because it names commands that
-    /// are refused for them.
-    pub(super) fn amend_advice(&self, entries: &mut [Attention]) {
+    /// Adds the refused objects of `namespaces`, or of all if that is empty. Also replaces the advice for stopped
+    /// rollouts of applications that have an object, because it names commands that are refused for them.
+    pub(super) fn amend_attention(&self, namespaces: &[Namespace], entries: &mut Vec<Attention>) {
         for entry in entries.iter_mut().filter(|entry| entry.cause == AttentionCause::RolloutStopped) {
             let app =
                 entry.subjects.first().and_then(|first| first.namespace.as_ref().zip(first.app.as_ref()));
@@ -168,6 +182,10 @@ impl KubernetesObjects {
             };
             entry.next = super::changes::revert_in_object(&object);
         }
+        let known = self.known.lock();
+        let is_seen = |key: &Key| namespaces.is_empty() || namespaces.iter().any(|it| it.as_str() == key.0);
+        let refused = known.entries.iter().filter_map(|(key, entry)| Some((key, entry.refusal.as_ref()?)));
+        entries.extend(refused.filter(|(key, _)| is_seen(key)).take(REFUSALS_MAX).map(refusal_entry));
     }
 
     /// Returns the warning of a plan for an application that has an object.
@@ -177,15 +195,50 @@ impl KubernetesObjects {
     }
 }
 
+fn refusal_entry(((namespace, name), reason): (&Key, &String)) -> Attention {
+    let subject = Subject {
+        namespace: namespace.parse().ok(),
+        app: name.parse().ok(),
+        ..Subject::of(SubjectKind::App)
+    };
+    Attention {
+        // Clients of 0.3.0 cannot read a new cause.
+        cause: AttentionCause::AppsWaiting,
+        reason: None,
+        message: format!("CodecoApp {namespace}/{name} was not applied: {reason}"),
+        since: None,
+        count: 1,
+        subjects: vec![subject],
+        next: "fix that cause; a version that was applied before keeps running".to_owned(),
+        command: Some(format!("kubectl -n {namespace} describe codecoapp {name}")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
+    fn refused_object_needs_attention_in_its_namespace_until_it_changes() {
+        let (objects, key) = (KubernetesObjects::default(), ("shop".to_owned(), "web".to_owned()));
+        let messages = |namespace: &str| {
+            let mut entries = Vec::new();
+            objects.amend_attention(&[namespace.parse().unwrap()], &mut entries);
+            Vec::from_iter(entries.into_iter().map(|entry| entry.message))
+        };
+        objects.insert(key.clone(), "1".to_owned());
+        objects.set_refusal(&key, Some("no such service".to_owned()));
+        assert_eq!(messages("shop"), ["CodecoApp shop/web was not applied: no such service"]);
+        assert_eq!(messages("other").len(), 0);
+        objects.insert(key, "2".to_owned());
+        assert_eq!(messages("shop").len(), 0);
+    }
+
+    #[test]
     fn stopped_rollout_of_an_application_with_an_object_is_mended_in_the_object() {
         let objects = KubernetesObjects::default();
         objects.insert(("shop".to_owned(), "web".to_owned()), "1".to_owned());
-        let mut entries = ["web", "other"].map(|app| Attention {
+        let entries = ["web", "other"].map(|app| Attention {
             cause: AttentionCause::RolloutStopped,
             reason: None,
             message: String::new(),
@@ -199,7 +252,8 @@ mod tests {
             next: "codeco rollback".to_owned(),
             command: None,
         });
-        objects.amend_advice(&mut entries);
+        let mut entries = entries.to_vec();
+        objects.amend_attention(&[], &mut entries);
         assert!(entries[0].next.ends_with("`kubectl -n shop edit codecoapp web`"), "{}", entries[0].next);
         assert_eq!(entries[1].next, "codeco rollback");
     }

@@ -215,7 +215,7 @@ async fn serve(server: Server, lease_expiry: LeaseExpiry, tasks: &TaskGroup) {
     }
 }
 
-fn key(object: &DynamicObject) -> Key {
+pub(super) fn key(object: &DynamicObject) -> Key {
     (object.namespace().unwrap_or_default(), object.name_any())
 }
 

@@ -18,7 +18,7 @@ use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 
 use super::claim::{ClaimAction, claimed_by};
-use super::controller::Server;
+use super::controller::{Server, key};
 use super::events::{AppEventRecorder, events_since, spec_warnings};
 use super::judge::{Judgement, Reason, Sight, Stage};
 use super::objects::{FINALIZER, REAPPLY, claim_object, manifest, remove_finalizer, write_status};
@@ -209,6 +209,8 @@ impl Round<'_> {
                 self.record_refusal(&tracked.object, reason);
             }
         }
+        let refusal = if let Outcome::Refused(reason) = &outcome { Some(reason.clone()) } else { None };
+        self.server.objects.set_refusal(&key(&tracked.object), refusal);
         tracked.note_attempt(outcome, retry_after);
     }
 

@@ -120,7 +120,7 @@ impl Feed for MemberFleet {
         let past = self.prepare(namespaces, at, None).await;
         let mut summary = self.change_log().log().summary(wall_now(), &past.reading(namespaces));
         summary.warnings.extend(past.warnings);
-        self.objects.amend_advice(&mut summary.attention);
+        self.objects.amend_attention(namespaces, &mut summary.attention);
         summary
     }
 
@@ -208,10 +208,10 @@ impl Feed for MemberFleet {
         }
         let mut update = self.change_log().log().update(wall_now(), namespaces, after);
         if let Some(summary) = &mut update.summary {
-            self.objects.amend_advice(&mut summary.attention);
+            self.objects.amend_attention(namespaces, &mut summary.attention);
         }
         if let Some(attention) = &mut update.attention {
-            self.objects.amend_advice(attention);
+            self.objects.amend_attention(namespaces, attention);
         }
         update
     }
