@@ -4,7 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use codeco_api::EndpointView;
-use codeco_protocol::api::codes;
+use codeco_hub::fleet::Filter;
+use codeco_protocol::api::{ClusterView, codes};
 use codeco_protocol::ids::ClusterName;
 use codeco_transport::identity::ExpectedPeer;
 
@@ -97,8 +98,21 @@ impl Client {
             learned.store(agents.clone());
             // This request waits until the agent accepts the token's proof. The command reports any other failure.
             let _ = hub.api_authority_of(agent.clone());
+        } else if let ChosenAgent::OfCluster(cluster) = chosen
+            && !agents.is_empty()
+            && hub.lacks_cluster(cluster)
+        {
+            let message = format!("the hub knows no cluster {cluster}");
+            let failure = Failure::new(ExitClass::Unreachable, codes::NODE_UNREACHABLE, message);
+            return Err(failure.next("`codeco get clusters` lists the names that --agent accepts"));
         }
         Self::at_known_agent(context, &agents, chosen)
+    }
+
+    /// Returns `true` if the whole list of clusters is known, and lacks this one.
+    fn lacks_cluster(&self, cluster: &ClusterName) -> bool {
+        self.list_in_pages::<ClusterView>("clusters", &Filter::default())
+            .is_ok_and(|list| list.warnings.is_empty() && list.items.iter().all(|it| it.name != *cluster))
     }
 
     /// Like `at_agent`, but looks only among `agents` and the context's members.

@@ -148,8 +148,14 @@ impl MemberFleet {
             sources.into_iter().for_each(|sources| home.set_sources(now, sources));
             home.set_clock_state(if clock.is_behind() { ClockState::Behind } else { ClockState::Known });
             // The bounds are found in the step that stores them, so that no other apply comes between.
-            let Binding { spec, others, warnings } = home.bind(spec, &elsewhere)?;
+            let Binding { spec, others, mut warnings } = home.bind(spec, &elsewhere)?;
             let present = home.find(&spec.context.namespace, &spec.context.name);
+            warnings.extend(present.and_then(|(_, app)| app.other_home_followed()).map(|(cluster, _)| {
+                format!(
+                    "another member has adopted this app, so cluster {cluster} gets the change only once this home \
+                     can reach that member; see `codeco status`"
+                )
+            }));
             let data_warnings = present.map_or_default(|(_, app)| app.data_warnings(&spec));
             // The home may have given the application up since the checks above.
             let applied = home

@@ -256,7 +256,8 @@ pub(super) fn unreachable_home(key: &AppKey) -> Problem {
 
 pub(super) fn other_home(key: &AppKey, cluster: &ClusterName, home: &str) -> Problem {
     let message = format!(
-        "changes to app {} do not reach cluster {cluster}, because {home} has become its home there",
+        "changes to app {} made here may have no effect, because member {home} has adopted it and cluster \
+         {cluster} follows that member",
         app_name(key)
     );
     Problem { cluster: Some(cluster.clone()), ..Problem::new(StatusReason::TwoHomes, message) }

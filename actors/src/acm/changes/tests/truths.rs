@@ -313,5 +313,5 @@ fn home_that_a_cluster_ignores_says_so_once_the_other_home_has_had_time_to_conne
     assert!(case.judge(2, &[replica(P::Running)]).problems.is_empty());
     case.waited = Micros::from_secs(10);
     assert_eq!(case.enter(3, &[replica(P::Running)]), AppHealth::Changing);
-    assert!(case.trouble(None).message.contains("because east/n1 has become its home"));
+    assert!(case.trouble(None).message.contains("member east/n1 has adopted it"));
 }
