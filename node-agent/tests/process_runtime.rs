@@ -167,7 +167,7 @@ async fn unrunnable_command_reports_its_reason() {
     // restarted.
     for (workload, expected) in [
         (image_only, "does not pull images (found image \"registry/web:1\")"),
-        (bad_second_container, "container \"other\": command no-such-program"),
+        (bad_second_container, "container \"other\" (RunContainerError): command no-such-program"),
     ] {
         let id = workload.replica.clone();
         runtime.start(workload).await.unwrap();

@@ -13,6 +13,7 @@ use crate::stage::{CommandOutput, Stage, codeco, scripts, until};
 use crate::terminal::Terminal;
 
 pub(crate) const STORIES: &[Story] = &[
+    story!(status_names_the_cause_of_each_failed_start, members: 2),
     story!(all_views_agree_on_every_state_with_and_without_the_hub, members: 7).on_every_change(),
     story!(condition_healthy_agrees_with_all_views_on_every_state, members: 10).needs(&KUBERNETES),
 ];
@@ -359,4 +360,42 @@ fn all_views_agree_on_every_state_with_and_without_the_hub() {
         Asked::Hub,
         STATES.map(|(name, state, _)| (name, if name == "lost-node" { unreported } else { state })),
     );
+}
+
+fn status_names_the_cause_of_each_failed_start() {
+    let stage = Stage::new(1, 1, RuntimeKind::Process);
+    stage.clusters_ready();
+    let probe = json!({"exec": {"command": ["false"]}, "periodSeconds": 1, "failureThreshold": 1});
+    let init = json!([{"name": "migrate", "command": ["sh", "-c", "echo schema locked; exit 4"]}]);
+    for (name, podspec) in [
+        (
+            "live",
+            json!({"containers": [{"name": "c", "command": ["sleep", "1000"], "livenessProbe": probe}]}),
+        ),
+        (
+            "init",
+            json!({"containers": [{"name": "c", "command": ["sleep", "1000"]}], "initContainers": init}),
+        ),
+        ("typo", json!({"containers": [{"name": "c", "command": ["/bin/serverr"]}]})),
+    ] {
+        let mut app = scripts(name, &[("web", "", json!({}))], &json!({}));
+        app["spec"]["codecoapp-msspec"][0]["podspec"] = podspec;
+        stage.run_with(&["apply", "-f", "-"], &app.to_string()).ok();
+    }
+    stage.await_output(
+        &["status"],
+        "live/web-0 is crash-looping: container \"c\": it was stopped because its livenessProbe",
+    );
+    stage.await_output(
+        &["status"],
+        "init/web-0 is crash-looping: init container migrate ended with exit status 4",
+    );
+    let refusal = stage.run(&["logs", "init"]).failed_with_exit_code(3);
+    assert!(refusal.contains("migrate last logged \"schema locked\""), "{refusal}");
+    until("the program that cannot be run has been tried again", || {
+        let replicas = stage.list(&["get", "replicas"]);
+        let retried = replicas.iter().find(|row| row["app"] == "typo" && row["restarts"].as_u64() > Some(0));
+        assert!(retried.is_none_or(|row| row["reason"] != "CrashLoop"), "{retried:?}");
+        retried.filter(|row| row["reason"] == "CannotStart").map(drop).ok_or_else(|| format!("{replicas:?}"))
+    });
 }

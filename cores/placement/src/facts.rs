@@ -192,11 +192,15 @@ impl PublishedCopies {
                 let RunDetails { message: problem, restarts, .. } =
                     run_of(&replica, next).unwrap_or_default();
                 next_copy = Some(NextCopy { restarts });
-                let problem = problem.map_or_default(|text| format!(": {text}"));
-                details.message = Some(format!(
-                    "the old copy serves until generation {} is ready on this node{problem}",
-                    spec.generation
-                ));
+                let generation = spec.generation;
+                details.message = Some(match problem {
+                    Some(problem) => {
+                        format!("{problem} (generation {generation}; the old copy keeps serving)")
+                    }
+                    None => {
+                        format!("the old copy serves until generation {generation} is ready on this node")
+                    }
+                });
             }
             if details.message.is_none() && ledger.predecessor(&replica).is_some_and(|old| !old.holds(token))
             {

@@ -22,6 +22,7 @@ use codeco_protocol::token::Term;
 
 use super::bounded_json::{Keep, json};
 use super::workloads::Workloads;
+use crate::replica::containers::{self, Role};
 use crate::replica::{LogsError, RunningReplica};
 use crate::scheduler::LeadScheduler;
 
@@ -41,6 +42,9 @@ pub(super) struct AgentInspector {
     /// Notified when this node must stop permanently.
     pub(super) leave_requested: Arc<tokio::sync::Notify>,
 }
+
+/// Maximum number of bytes of an init container's log that an error quotes.
+const INIT_QUOTE_BYTES: usize = 300;
 
 /// Delay between accepting a leave request and shutting down, so that the response is sent before the
 /// connection closes.
@@ -266,7 +270,25 @@ impl AgentInspector {
     ) -> Result<Vec<u8>, String> {
         let container = self.container_of(replica, container).await?;
         let tail = usize::try_from(tail_bytes).unwrap_or(usize::MAX);
-        self.workloads.runtime.logs(replica, &container, tail).await.map_err(|e| e.to_string())
+        match self.workloads.runtime.logs(replica, &container, tail).await {
+            Err(error @ (LogsError::NotFound { .. } | LogsError::NotStarted { .. })) => {
+                Err(format!("{error}{}", self.last_init_output(replica).await.unwrap_or_default()))
+            }
+            read => read.map_err(|error| error.to_string()),
+        }
+    }
+
+    /// Quotes the last line of the latest init container that has a log. It may say why no container has started.
+    async fn last_init_output(&self, replica: &ReplicaId) -> Option<String> {
+        let containers = containers::all(&self.running(replica).await.ok()?.workload.spec);
+        for (_, init) in containers.iter().rev().filter(|(role, _)| *role == Role::Init) {
+            if let Ok(log) = self.workloads.runtime.logs(replica, &init.name, INIT_QUOTE_BYTES).await {
+                let log = String::from_utf8_lossy(&log);
+                let line = log.lines().map(str::trim).rfind(|line| !line.is_empty())?;
+                return Some(format!("; its init container {} last logged {line:?}", init.name));
+            }
+        }
+        None
     }
 
     /// Returns a line with the next mark, and the log behind the mark `after`; without one, its tail.

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::PathBuf;
 
+use codeco_protocol::compat::sentences::TERMINATION_MESSAGE;
 use codeco_protocol::text;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -54,6 +55,7 @@ impl<'a> FailureSigns<'a> {
         file.take(MESSAGE_LEN_MAX).read_to_end(&mut bytes).ok()?;
         let message = String::from_utf8_lossy(&bytes);
         let message = message.trim();
-        (!message.is_empty()).then(|| text::one_line(format_args!("it ended with {exit}: {message}")))
+        (!message.is_empty())
+            .then(|| text::one_line(format_args!("it ended with {exit}; {TERMINATION_MESSAGE}: {message}")))
     }
 }

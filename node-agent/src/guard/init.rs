@@ -185,6 +185,7 @@ fn serve(clients: Clients) -> io::Result<()> {
         stopping: Stopping::NotAsked(lifecycle.pre_stop),
         stop_signal: prepared.stop_signal.unwrap_or(signal_of(lifecycle.stop_signal)),
         unhealthy_until: None,
+        stop_cause: None,
     };
     init.watch(&process, &timer);
     init.kill_all();
@@ -285,6 +286,8 @@ struct Init<'a> {
     stop_signal: Signal,
     /// End of the grace period of a program that is being stopped for a failed probe or hook, or for its files.
     unhealthy_until: Option<BootTime>,
+    /// The reason for that stop.
+    stop_cause: Option<String>,
 }
 
 impl Init<'_> {
@@ -362,6 +365,7 @@ impl Init<'_> {
     fn end_for(&mut self, why: &str, now: BootTime, grace: Micros) {
         self.guard.send(&Report::Unready(format!("{why}; it is ended")));
         self.unhealthy_until = Some(now + grace);
+        self.stop_cause = Some(format!("it was stopped because {why}"));
         self.begin_stop(now, grace);
     }
 
@@ -417,7 +421,7 @@ impl Init<'_> {
             exit
         }));
         // This comes second, so that it replaces the replica's message about the exit.
-        if let Some(why) = self.failure.explain(exit) {
+        if let Some(why) = self.stop_cause.take().or_else(|| self.failure.explain(exit)) {
             self.guard.send(&Report::Unready(why));
         }
     }

@@ -12,6 +12,7 @@ use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixListener;
 
 use codeco_fabric::clock::boot_now;
+use codeco_protocol::compat::sentences::RUN_CONTAINER_ERROR;
 use codeco_protocol::units::{BootTime, Micros};
 use rustix::process::setsid;
 
@@ -194,7 +195,8 @@ impl<E: Engine> Server<E> {
                     self.feed(|supervisor, _, out| supervisor.handle_unready(&slot, message, out));
                 }
                 ContainerEvent::NotRunnable(slot, why) => {
-                    let message = format!("container {:?}: {why}", self.container_name(&slot));
+                    let name = self.container_name(&slot);
+                    let message = format!("container {name:?} ({RUN_CONTAINER_ERROR}): {why}");
                     self.feed(|supervisor, _, out| supervisor.handle_not_runnable(&slot, message, out));
                 }
                 ContainerEvent::Evicted(slot, why) => {

@@ -184,7 +184,10 @@ async fn container_waits_for_its_secret() {
     runtime.start(of_pod("web", &pod)).await.unwrap();
     let message = wait_for_unready(&mut events, &replica("web")).await;
     let file = site.path("secrets/default/db/a");
-    let cause = format!("container \"main\": variable A: this node has no {}; apply that", file.display());
+    let cause = format!(
+        "container \"main\" (RunContainerError): variable A: this node has no {}; apply that",
+        file.display()
+    );
     assert!(message.starts_with(&cause), "{message}");
     site.write("secrets/default/db/a", "it");
     wait_for_log(&runtime, "web", "has it\n").await;

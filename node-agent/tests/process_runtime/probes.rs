@@ -299,6 +299,9 @@ async fn hanging_liveness_probe_restarts_the_container_despite_exit_code_0() {
     // The script exits with 0, but the exit is reported as SIGTERM (15).
     let ended = RuntimeEventKind::Exited { container: "main".into(), exit: Exit::Signal(15) };
     wait_for_kind(&mut events, &replica("web"), &ended).await;
+    // The last report is the one that users see during the back-off.
+    let message = wait_for_unready(&mut events, &replica("web")).await;
+    assert!(message.contains("stopped because its livenessProbe fails"), "{message}");
     wait_for_kind(&mut events, &replica("web"), &RuntimeEventKind::Ready).await;
     runtime.stop(&replica("web"), token(1)).await.unwrap();
     assert_eq!(node.processes(), vec![]);

@@ -16,6 +16,13 @@ pub const PAYLOAD_NOT_GIVEN: &str = "does not have it for this member";
 pub const HOME_API: &str = ", whose API is at ";
 /// The beginning of a stored `ActorFailed` event, before the cause.
 pub const ACTOR_FAILED: &str = "failed: ";
+/// The kubelet's code for a container whose program cannot be started. Agents on Linux use it too.
+pub const RUN_CONTAINER_ERROR: &str = "RunContainerError";
+/// The words before a container's own termination message.
+pub const TERMINATION_MESSAGE: &str = "its termination message is";
+/// The words after which a node's message quotes a workload: a termination message, or the output of a probe as a
+/// guard and a kubelet report it.
+const BEFORE_WORKLOAD_TEXT: [&str; 3] = [TERMINATION_MESSAGE, "Probe fails: ", " probe failed: "];
 
 // The kubelet's reasons for a container that it cannot start (pkg/kubelet/images/types.go,
 // pkg/kubelet/kuberuntime/kuberuntime_container.go, pkg/kubelet/events/event.go). A failing probe is not among them,
@@ -23,11 +30,13 @@ pub const ACTOR_FAILED: &str = "failed: ";
 const KUBELET_IMAGE_FAILURES: [&str; 4] =
     ["ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"];
 const KUBELET_START_FAILURES: [&str; 4] =
-    ["CreateContainerConfigError", "CreateContainerError", "RunContainerError", "FailedMount"];
+    ["CreateContainerConfigError", "CreateContainerError", RUN_CONTAINER_ERROR, "FailedMount"];
 
 /// Returns the reason why a copy cannot start, if its node's message has the code of one.
 #[must_use]
 pub fn start_failure_in(message: &str) -> Option<StatusReason> {
+    let own_end = BEFORE_WORKLOAD_TEXT.iter().filter_map(|marker| message.find(marker)).min();
+    let message = &message[..own_end.unwrap_or(message.len())];
     let has_any = |codes: &[&str]| codes.iter().any(|code| message.contains(code));
     if message.is_empty() {
         None
@@ -93,6 +102,9 @@ mod tests {
         assert_eq!(start_failure_in("container main waits: ErrImagePull: not found"), image);
         assert_eq!(start_failure_in("FailedMount: no such Secret"), Some(StatusReason::CannotStart));
         assert_eq!(start_failure_in("Unhealthy: Readiness probe failed"), None);
+        for marker in BEFORE_WORKLOAD_TEXT {
+            assert_eq!(start_failure_in(&format!("container main {marker} ErrImagePull")), None);
+        }
 
         let not_ready = "actor agent/mdm is given up on; actor agent/swm/ledger is given up on";
         assert_eq!(tracking_failure(not_ready).unwrap(), "actor agent/swm/ledger is given up on");

@@ -366,7 +366,7 @@ fn long_habits_of_charts_work_and_failures_have_causes() {
         .map(|(name, it)| (name, json!({"containers": [it]})));
     apply(&machines, "failing", &pods, &[]);
     await_event(&machines, "out of memory; its limit is 32Mi");
-    await_event(&machines, "ended with exit status 4: no licence");
+    await_event(&machines, "ended with exit status 4; its termination message is: no licence");
     // The node gives `lacking` back, and must not keep its network.
     await_event(&machines, "Rejected");
     machines.codeco(&["delete", "app/chart", "--wait"]).unwrap();

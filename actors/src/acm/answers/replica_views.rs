@@ -96,7 +96,10 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
             let is_older = main.is_some_and(|main| copy.fact.token < main.fact.token);
             let role =
                 if is_older { "old copy that is being replaced" } else { "new copy that will replace it" };
-            row.message = join(role, &row.message);
+            // A copy with a successor on its own node says so itself.
+            if copy.next.is_none() {
+                row.message = join(role, &row.message);
+            }
             rows.push(row);
         }
     }

@@ -77,7 +77,8 @@ fn step(reason: StatusReason) -> &'static str {
             "fix that cause in the manifest or in the cluster; the start is retried automatically"
         }
         R::NotReady => {
-            "read the log, check that the readiness probe tests the right port and path, and apply a fixed version"
+            "find the cause in this message or in the log, and apply a fixed version; if a readiness probe fails, \
+             check its port and path"
         }
         R::NodeUnreachable => {
             "check the node's power, network and agent, or remove it with `codeco node forget` if it is gone for \

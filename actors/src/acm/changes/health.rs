@@ -136,6 +136,8 @@ fn rollback_of(view: &AppView, circumstances: &Circumstances<'_>) -> Option<Roll
 /// Returns the failure that a copy shows, as opposed to being slow.
 fn failure_of(row: &ReplicaView) -> Option<StatusReason> {
     match (row.phase, row.reason) {
+        // `CannotStart` would promise a retry.
+        (ReplicaPhase::Failed, Some(StatusReason::CannotStart)) => Some(StatusReason::ReplicaFailed),
         (_, Some(StatusReason::ImageUnavailable | StatusReason::CannotStart))
         | (ReplicaPhase::Running, Some(StatusReason::CrashLoop)) => row.reason,
         (ReplicaPhase::Failed, _) => Some(StatusReason::ReplicaFailed),
@@ -382,6 +384,9 @@ impl<'a> Assessment<'a> {
                 (failure_of(row).unwrap_or(R::NotReady), starting_grace(row))
             }
         };
+        // Another member may look only once, so it would never see a longer grace period end.
+        let is_start_failure = matches!(reason, R::CannotStart | R::ImageUnavailable);
+        let grace = if is_start_failure && origin != Origin::OwnHome { REFUSED } else { grace };
         self.has_lasted(reason, Some(&row.service), grace).then_some(reason)
     }
 

@@ -130,8 +130,10 @@ impl Workloads {
                 let pid = self.pid_after_exit(&replica, token).await;
                 self.update_run(&replica, token, |run| {
                     run.pid = pid;
-                    let has_passed = exit.success() && run.init_containers.contains(&container);
-                    run.message = (!has_passed).then(|| format!("container {container} ended with {exit}"));
+                    let is_init = run.init_containers.contains(&container);
+                    let kind = if is_init { "init container" } else { "container" };
+                    let has_passed = exit.success() && is_init;
+                    run.message = (!has_passed).then(|| format!("{kind} {container} ended with {exit}"));
                 });
                 return;
             }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use codeco_fabric::clock::boot_now;
+use codeco_protocol::compat::sentences::{RUN_CONTAINER_ERROR, TERMINATION_MESSAGE};
 use codeco_protocol::units::Micros;
 use k8s_openapi::api::core::v1::{ContainerStatus, Event, Pod};
 use kube::api::{Api, ListParams};
@@ -22,49 +23,73 @@ const EVENTS_MAX: u32 = 50;
 /// Waiting reasons that occur in every normal start (`convertToAPIContainerStatuses` in
 /// pkg/kubelet/kubelet_pods.go).
 const ORDINARY: [&str; 2] = ["ContainerCreating", "PodInitializing"];
-/// Maximum number of characters forwarded from a kubelet message.
-const MESSAGE_MAX: usize = 300;
-/// The exit code of a container that SIGKILL has ended.
+/// Numbers of characters kept from the start and the end of a long kubelet message. Its cause comes last.
+const MESSAGE_HEAD: usize = 100;
+const MESSAGE_TAIL: usize = 200;
+/// The exit codes of a container that SIGKILL or SIGTERM has ended.
 const KILLED: i32 = 137;
+const TERMINATED: i32 = 143;
 
 /// Describes the first container with a problem. Exits are included only if `with_exits` is set, because the
 /// agent reports them itself for containers that it restarts.
 pub(super) fn reason(pod: &Pod, with_exits: bool) -> Option<String> {
     let status = pod.status.as_ref()?;
-    let containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
-    containers.filter(|container| !container.ready).find_map(|container| {
-        let problem = waiting(container).or_else(|| ended(container).filter(|_| with_exits))?;
-        Some(format!("container {} {problem}", container.name))
+    let init = status.init_container_statuses.iter().flatten().map(|it| ("init container", it));
+    let main = status.container_statuses.iter().flatten().map(|it| ("container", it));
+    init.chain(main).filter(|(_, container)| !container.ready).find_map(|(kind, container)| {
+        let problem = waiting(container).or_else(|| ended(pod, container).filter(|_| with_exits))?;
+        Some(format!("{kind} {} {problem}", container.name))
     })
+}
+
+fn shortened(message: Option<&String>) -> String {
+    let line = message.map_or_default(|text| text.trim().replace(char::is_control, " "));
+    let chars: Vec<char> = line.chars().collect();
+    if chars.len() <= MESSAGE_HEAD + MESSAGE_TAIL {
+        return line;
+    }
+    chars[..MESSAGE_HEAD].iter().chain(&['…']).chain(&chars[chars.len() - MESSAGE_TAIL..]).collect()
 }
 
 fn waiting(container: &ContainerStatus) -> Option<String> {
     let waiting = container.state.as_ref()?.waiting.as_ref()?;
     // The last exit is more informative than the `CrashLoopBackOff` that follows it.
     let reason = waiting.reason.as_deref().filter(|r| !ORDINARY.contains(r) && *r != "CrashLoopBackOff")?;
-    let message: String = waiting.message.iter().flat_map(|text| text.chars()).take(MESSAGE_MAX).collect();
+    let message = shortened(waiting.message.as_ref());
     Some(if message.is_empty() { format!("waits: {reason}") } else { format!("waits: {reason}: {message}") })
 }
 
-fn ended(container: &ContainerStatus) -> Option<String> {
+fn ended(pod: &Pod, container: &ContainerStatus) -> Option<String> {
     let mut states = container.state.iter().chain(&container.last_state);
     let end = states.find_map(|state| state.terminated.as_ref())?;
     // A container that has completed successfully and is not restarted is not a problem.
     if end.exit_code == 0 && container.restart_count == 0 {
         return None;
     }
-    // The runtime's message names a command that cannot be run. Otherwise it is the container's termination log.
-    let message: String = end.message.iter().flat_map(|text| text.trim().chars()).take(MESSAGE_MAX).collect();
-    let cause = if end.reason.as_deref() == Some("OOMKilled") {
-        ", out of memory; raise its memory limit".to_owned()
-    } else if !message.is_empty() {
-        format!(": {}", message.replace(char::is_control, " "))
-    } else if end.exit_code == KILLED {
-        ": it was killed, usually for exceeding its memory limit or failing its liveness probe".to_owned()
-    } else {
-        String::new()
+    let message = shortened(end.message.as_ref());
+    let cause = match (end.reason.as_deref(), end.exit_code, fatal_probe(pod, &container.name)) {
+        // The kubelet alternates between this state and waiting with that code.
+        (Some("StartError"), ..) => return Some(format!("waits: {RUN_CONTAINER_ERROR}: {message}")),
+        (Some("OOMKilled"), ..) => ", out of memory; raise its memory limit".to_owned(),
+        _ if !message.is_empty() => format!("; {TERMINATION_MESSAGE}: {message}"),
+        (_, KILLED | TERMINATED, Some(probe)) => {
+            format!(": it was stopped, probably because its {probe} fails")
+        }
+        (_, KILLED, None) => ": it was killed, probably for exceeding its memory limit".to_owned(),
+        _ => String::new(),
     };
     Some(format!("ended with {}{cause}", Exit::Code(end.exit_code)))
+}
+
+/// Returns the field of a container's probe whose failure makes the kubelet stop it. Only events prove that cause.
+fn fatal_probe(pod: &Pod, name: &str) -> Option<&'static str> {
+    let container = pod.spec.as_ref()?.containers.iter().find(|it| it.name == name)?;
+    match (&container.liveness_probe, &container.startup_probe) {
+        (Some(_), Some(_)) => Some("startupProbe or livenessProbe"),
+        (Some(_), None) => Some("livenessProbe"),
+        (None, Some(_)) => Some("startupProbe"),
+        (None, None) => None,
+    }
 }
 
 impl Shared {
@@ -116,13 +141,13 @@ impl Shared {
         let warnings = ListParams::default().fields(&format!("involvedObject.uid={uid},type=Warning"));
         let events = call(api.list(&warnings.limit(EVENTS_MAX))).await.ok()?.items;
         let latest = events.into_iter().max_by_key(|event| event.last_timestamp.clone())?;
-        let message: String = latest.message?.chars().take(MESSAGE_MAX).collect();
-        Some(format!("{}: {message}", latest.reason?))
+        Some(format!("{}: {}", latest.reason?, shortened(latest.message.as_ref())))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use codeco_protocol::compat::sentences::start_failure_in;
     use serde_json::{Value, json};
 
     use super::*;
@@ -155,7 +180,27 @@ mod tests {
             json!({"terminated": {"exitCode": 128, "reason": "StartError", "message": "no /x\n"}});
         assert_eq!(
             reason_for(waits("CrashLoopBackOff"), not_started, true).unwrap(),
-            "container a ended with exit status 128: no /x"
+            "container a waits: RunContainerError: no /x"
         );
+        let own_words = json!({"terminated": {"exitCode": 1, "message": "ErrImagePull"}});
+        let message = reason_for(own_words, json!({}), true).unwrap();
+        assert!(message.ends_with("ErrImagePull") && start_failure_in(&message).is_none(), "{message}");
+        let long = format!("{}: connection refused", "failed to pull ".repeat(40));
+        let message =
+            reason_for(json!({"waiting": {"reason": "ErrImagePull", "message": long}}), json!({}), true);
+        assert!(message.is_some_and(|it| it.ends_with("connection refused") && it.len() < 400));
+    }
+
+    #[test]
+    fn stopped_container_names_its_liveness_probe() {
+        let status = json!({"name": "a", "image": "", "imageID": "", "ready": false, "restartCount": 1,
+                            "lastState": {"terminated": {"exitCode": 137}}});
+        for (container, cause) in
+            [(json!({"name": "a", "livenessProbe": {}}), "livenessProbe"), (json!({"name": "a"}), "memory")]
+        {
+            let pod = json!({"spec": {"containers": [container]}, "status": {"containerStatuses": [status]}});
+            let message = reason(&crate::kubernetes::from_json(pod).unwrap(), true).unwrap();
+            assert!(message.contains(cause), "{message}");
+        }
     }
 }
