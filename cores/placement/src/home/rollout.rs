@@ -270,7 +270,8 @@ impl Planner<'_> {
         let awaits_wave = matches!(clearance, Clearance::Withheld(_))
             && (!home.is_leaving(held) || held.is_broken(&service.spec));
         // A job that has ended reports no loss of its source. It keeps its pick, by which it asks for another cluster.
-        let awaits_source = held.phase == Some(RunPhase::Finished)
+        let has_failed_run = held.phase == Some(RunPhase::Failed) && service.spec.is_job();
+        let awaits_source = (held.phase == Some(RunPhase::Finished) || has_failed_run)
             && held.supply == Supply::Elsewhere
             && app.replica(&service.name, index).is_some_and(|entry| entry.waiting.is_some());
 
@@ -336,8 +337,7 @@ impl Planner<'_> {
                 generation,
                 health,
                 // A parked replica may be woken before its lead hears of the pick.
-                has_ended: (held.phase == Some(RunPhase::Finished) && !held.is_parked())
-                    || (held.phase == Some(RunPhase::Failed) && service.spec.is_job()),
+                has_ended: (held.phase == Some(RunPhase::Finished) && !held.is_parked()) || has_failed_run,
                 is_outdated: is_to_update,
                 is_to_move,
             });

@@ -147,7 +147,8 @@ fn rollout_passes_over_a_replica_whose_source_is_only_in_a_cluster_that_refuses_
     passes_over_a_refused_replica(per_source(), RunPhase::Ready);
     let mut job = per_source();
     job.services[0].spec.restart = RestartPolicy::Never;
-    passes_over_a_refused_replica(job, RunPhase::Finished);
+    passes_over_a_refused_replica(job.clone(), RunPhase::Finished);
+    passes_over_a_refused_replica(job, RunPhase::Failed);
 }
 
 fn passes_over_a_refused_replica(mut next: AppSpec, phase: RunPhase) {
