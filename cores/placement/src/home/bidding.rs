@@ -431,7 +431,10 @@ impl Home {
             }
             entry.next_try = now + entry.retry_delay;
             let obstacle = obstacle_of(entry, &reasons, was_refused_with_needs);
-            entry.waiting = Some(Unplaced::new(obstacle, reason.clone()));
+            // A round in which every bid is late says nothing about the cause that an earlier one has found.
+            let is_unanswered = bidding.answers.is_empty() && !bidding.asked.is_empty();
+            let earlier = entry.waiting.take().filter(|_| is_unanswered);
+            entry.waiting = earlier.or_else(|| Some(Unplaced::new(obstacle, reason.clone())));
             if is_news {
                 entry.reported_waiting = Some(kinds);
                 out.extend(decided);

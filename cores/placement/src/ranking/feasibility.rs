@@ -200,7 +200,12 @@ fn remedies(wanted: &Resources, reasons: &[(String, FilterReason)]) -> Vec<Strin
     if let Some((_, name, list)) = nearest {
         let amounts: Vec<String> =
             list.iter().map(|s| format!("{}: {}", s.resource, format_amount(&s.resource, s.free))).collect();
-        remedies.push(format!("with {} (on {name})", amounts.join(" and ")));
+        // A request of nothing is no remedy.
+        remedies.push(if list.iter().any(|s| s.free == 0) {
+            format!("on a node with {wanted} free")
+        } else {
+            format!("with {} (on {name})", amounts.join(" and "))
+        });
     }
     let label = reasons.iter().find_map(|(_, reason)| match reason {
         FilterReason::Label { key, value } => Some(format!("{key}={value}")),

@@ -133,3 +133,24 @@ fn replica_whose_update_fits_nowhere_gives_up_its_place_in_its_zone() {
         assert_eq!(zones, Some(expected), "picked: {is_picked}, {seconds} s");
     }
 }
+
+#[test]
+fn round_of_late_bids_keeps_the_known_reason() {
+    let mut fixture = Fixture::new();
+    let asked = fixture.apply(app(1, 100));
+    for (lead, message) in asked {
+        if let M::BidRequest { request, demands, .. } = message.plain() {
+            let lines = demands.iter().map(no_room).collect();
+            fixture.receive(
+                lead,
+                M::Bid { request: *request, term: term(1, lead), cluster: cluster(lead), lines },
+            );
+        }
+    }
+    let reason = |fixture: &Fixture| {
+        fixture.home.apps().next().unwrap().1.replicas.values().next().unwrap().waiting.clone()
+    };
+    let known = reason(&fixture).unwrap();
+    (0..20).for_each(|_| drop(fixture.advance(Micros::from_secs(1))));
+    assert_eq!(reason(&fixture), Some(known));
+}
