@@ -67,3 +67,15 @@ fn replica_that_must_leave_its_cluster_gets_the_last_good_version() {
     fleet.run(40);
     assert_eq!(Vec::from_iter(fleet.running("v1")), [1 - site]);
 }
+
+#[test]
+fn old_copy_that_is_lost_with_its_node_is_replaced_in_its_version() {
+    for rollout in ["", WAVES] {
+        let mut fleet = rejected(1, 3, rollout);
+        let node = (0..3).find(|node| fleet.images_on(0, *node).contains(&"v1")).unwrap();
+        fleet.switch_node_off(0, node);
+        fleet.run_until(|fleet| fleet.running("v1").len() == 1 && fleet.progress().available == 1);
+        fleet.apply("v2", rollout);
+        fleet.run_until(|fleet| fleet.progress().current == 1);
+    }
+}

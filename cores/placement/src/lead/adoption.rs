@@ -212,6 +212,19 @@ impl Lead {
         })
     }
 
+    /// Returns `true` if a node has returned with a job's run that was given up, and that may yet be adopted. Another
+    /// run must not start beside it.
+    pub(super) fn has_run_to_adopt(&self, replica: &ReplicaId, m: &Mandate) -> bool {
+        let is_adoptable = |node: NodeId, token: Token| {
+            let copy = self.members.get(&node).filter(|it| !it.lost).and_then(|it| it.copy(replica, token));
+            copy.is_some_and(|copy| copy.phase == HeldPhase::Committed)
+                && (m.epoch, m.mandate) == (token.epoch, token.mandate)
+                && (!self.ready || self.may_adopt(node, replica, token))
+        };
+        let mut owed = self.owed.iter().filter_map(|(node, copies)| Some((*node, *copies.get(replica)?)));
+        m.spec.is_job() && owed.any(|(node, token)| is_adoptable(node, token))
+    }
+
     /// Returns `true` if `node` has a committed copy that this lead wants but does not count as held, and
     /// that may be adopted.
     pub(super) fn has_adoptable_copy(&self, node: NodeId) -> bool {

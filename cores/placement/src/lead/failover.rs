@@ -76,6 +76,8 @@ impl Lead {
             member.lose(now, self.config.resend);
             member.may_hold_lease = true;
             out.push(LeadOutput::Note(LeadNote::NodeSilent(member.name.clone())));
+            // Their homes must hear of the copies that stay for now.
+            self.mandates.wake_matching(|m| m.stage.placement().is_some_and(|copy| copy.node == node));
             self.note_lost_predecessors(node);
             self.abandon_copies_on(now, node, out);
         }

@@ -4,9 +4,7 @@ use codeco_protocol::demands::PlaceRules;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{MemberId, ReplicaId};
 use codeco_protocol::in_place::InPlaceDigest;
-use codeco_protocol::messages::{
-    AppContext, ControlMessage, DrainOutlook, Refusal, ReplacePolicy, Rollback, RunPhase,
-};
+use codeco_protocol::messages::{AppContext, ControlMessage, Refusal, ReplacePolicy, Rollback, RunPhase};
 use codeco_protocol::scaling::RangeTerms;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::BootTime;
@@ -309,15 +307,17 @@ impl Lead {
                 token: p.token,
                 node: self.name_of(p.node),
                 generation: m.placed.generation,
-                run: m.placed.run,
+                run: self.reported_run(m),
                 leaving: self.leaving_status(now, replica),
             },
             // The Commit is being repeated to check that the copy still exists.
             (Stage::Committing(p), Some(last_report)) if last_report.token == p.token => last_report,
             // The copy last reported is gone.
-            (_, Some(last_report)) => {
-                HomeReport { run: RunPhase::Waiting, leaving: DrainOutlook::NotDraining, ..last_report }
-            }
+            (_, Some(last_report)) => HomeReport {
+                run: RunPhase::Waiting,
+                leaving: self.outlook_without_copy(replica, m),
+                ..last_report
+            },
             (_, None) => return,
         };
         let (home, mandate) = (m.home.owner, m.mandate);

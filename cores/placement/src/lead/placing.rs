@@ -157,7 +157,7 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) -> Option<()> {
         let m = self.mandates.get(replica)?;
-        if self.has_placed_conflict(replica, m) {
+        if self.has_placed_conflict(replica, m) || self.has_run_to_adopt(replica, m) {
             self.mandates.get_mut(replica)?.search.next_try = now + RETRY;
             return None;
         }

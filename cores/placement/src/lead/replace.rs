@@ -343,7 +343,7 @@ impl Lead {
     pub(super) fn leaving_status(&self, now: BootTime, replica: &ReplicaId) -> DrainOutlook {
         let Some(m) = self.mandates.get(replica) else { return DrainOutlook::NotDraining };
         let Some(p) = m.stage.placement() else { return DrainOutlook::NotDraining };
-        if self.does_update_hold_up_drain(replica, m) || m.lacks_serving_predecessor() {
+        if self.does_update_hold_up_drain(replica, m) || self.lacks_serving_predecessor(replica, m) {
             return DrainOutlook::MovableInCluster;
         }
         let (must_leave, outdated) = (self.must_leave_node(replica), m.is_outdated());
@@ -381,6 +381,31 @@ impl Lead {
             && self.owed.iter().any(|(node, copies)| copies.contains_key(replica) && is_draining(node))
     }
 
+    /// Returns the drain outlook of a replica that is between two attempts.
+    pub(super) fn outlook_without_copy(&self, replica: &ReplicaId, m: &Mandate) -> DrainOutlook {
+        if self.lacks_serving_predecessor(replica, m) {
+            DrainOutlook::MovableInCluster
+        } else {
+            DrainOutlook::NotDraining
+        }
+    }
+
+    /// Returns `true` if the next copy is unready or rejected, and the one that served in its place is lost. The home
+    /// hears of this as of a drain, and then restores the last good version if the update has failed.
+    pub(super) fn lacks_serving_predecessor(&self, replica: &ReplicaId, m: &Mandate) -> bool {
+        let is_successor = |copy: Placement| m.change.lost_predecessor_of == Some(copy.token);
+        let is_rejected =
+            m.search.last_rejection.as_ref().is_some_and(|it| it.generation == m.spec.generation);
+        // Each try of a rejected version is another copy, so no token tells of the loss.
+        let has_only_lost_copy = || {
+            m.change.outgoing.is_none()
+                && self.has_owed_autonomous_copy(replica)
+                && !self.has_running_owed_copy(replica)
+        };
+        !is_available(m.placed.run)
+            && (m.stage.placement().is_some_and(is_successor) || (is_rejected && has_only_lost_copy()))
+    }
+
     /// Notes the replacements whose predecessors were on a node that has just been lost.
     pub(super) fn note_lost_predecessors(&mut self, node: NodeId) {
         for replica in self.owed.get(&node).into_iter().flat_map(|copies| copies.keys()) {
@@ -397,13 +422,23 @@ impl Lead {
         self.members.values().any(|member| !member.lost && member.reported.is_none())
     }
 
+    /// Returns the phase that the home is told. A server on a lost node keeps its place until its lease has ended, but
+    /// must count against the disruption budget.
+    pub(super) fn reported_run(&self, m: &Mandate) -> RunPhase {
+        let node = m.stage.placement().and_then(|copy| self.members.get(&copy.node));
+        let is_lost = node.is_some_and(|node| node.lost) && m.placed.job.is_none();
+        if is_lost && m.placed.run == RunPhase::Ready { RunPhase::Waiting } else { m.placed.run }
+    }
+
     /// Reports to homes the copies whose status has changed since the last report.
     pub(super) fn report_changes(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let draining = self.draining();
         let changed: Vec<ReplicaId> = self
             .mandates
             .awake()
-            .filter(|(_, m)| !m.recalled && self.may_place(m) && m.has_unreported_change(&draining))
+            .filter(|(_, m)| {
+                !m.recalled && self.may_place(m) && m.has_unreported_change(self.reported_run(m), &draining)
+            })
             .map(|(replica, _)| replica.clone())
             .collect();
         // The report of a copy that must leave says if it fits elsewhere, which costs as much as a replacement.
@@ -500,15 +535,8 @@ impl Mandate {
         leaves_regardless || node.is_some_and(|node| draining.contains(&node))
     }
 
-    /// Returns `true` if the copy is not ready, and the one that served in its place is lost. The home hears of this as
-    /// of a drain, and then restores the last good version if the update has failed.
-    pub(super) fn lacks_serving_predecessor(&self) -> bool {
-        let is_successor = |copy: Placement| self.change.lost_predecessor_of == Some(copy.token);
-        !is_available(self.placed.run) && self.stage.placement().is_some_and(is_successor)
-    }
-
     /// Returns `true` if the home's last report no longer describes this replica.
-    fn has_unreported_change(&self, draining: &BTreeSet<NodeId>) -> bool {
+    fn has_unreported_change(&self, run: RunPhase, draining: &BTreeSet<NodeId>) -> bool {
         if let Some(finished_report) = self.parked_report().or_else(|| self.finished_job_report()) {
             return self.reporting.last_report.as_ref() != Some(&finished_report);
         }
@@ -520,8 +548,7 @@ impl Mandate {
             // Report, in order: a new token, phase or generation; the start of a need to leave the node; the
             // end of that need. The home polls an unready copy, whose need may be that of its predecessor.
             (Stage::Held(p), Some(report)) => {
-                (report.token, report.run, report.generation)
-                    != (p.token, self.placed.run, self.placed.generation)
+                (report.token, report.run, report.generation) != (p.token, run, self.placed.generation)
                     || (report.leaving == DrainOutlook::NotDraining
                         && self.must_leave(draining)
                         && !self.has_ended())

@@ -73,39 +73,42 @@ impl Lead {
         offer
     }
 
-    /// Abandons a failed update that holds up a drain or a failover, if the home offers an earlier version for the
-    /// present copy. That copy is the unready new one, or the old one if nodes reject the new version.
+    /// Abandons a failed update that holds up a drain or a failover, if the home offers an earlier version.
     pub(super) fn abandon_update(&mut self, now: BootTime, offer: &Offer, out: &mut Vec<LeadOutput>) {
-        let Some(m) = self.mandates.get(&offer.replica) else { return };
-        let Stage::Held(copy) = m.stage else { return };
-        let restored = offer.spec.generation;
-        let has_new_copy = (KEEP_VERSION + 1..m.placed.generation).contains(&restored);
-        let is_in_the_way = if has_new_copy {
-            !is_available(m.placed.run)
-                && self.leaving_status(now, &offer.replica) == DrainOutlook::MovableInCluster
-        } else {
-            restored == m.placed.generation
-                && m.is_outdated()
-                && m.search.last_rejection.is_some()
-                && self.must_leave_node(&offer.replica)
+        let (replica, restored) = (&offer.replica, offer.spec.generation);
+        let Some(m) = self.mandates.get(replica) else { return };
+        let (token, has_new_copy) = match m.stage {
+            Stage::Held(copy) => (Some(copy.token), restored < m.placed.generation),
+            Stage::Idle => (m.reporting.last_report.as_ref().map(|report| report.token), false),
+            Stage::Reserving(_) | Stage::Committing(_) | Stage::Closing(_) => return,
         };
-        let is_requested = offer.permission.1 == Some(copy.token);
-        if !is_requested || !is_in_the_way || self.rule_against_offer(offer).is_some() {
+        let newest = if has_new_copy { m.placed.generation } else { m.spec.generation };
+        if token.is_none() || offer.permission.1 != token || !(KEEP_VERSION + 1..newest).contains(&restored) {
             return;
         }
-        let newest = if has_new_copy { m.placed.generation } else { m.spec.generation };
-        if let Some(m) = self.mandates.get_mut(&offer.replica) {
+        let is_lost = self.lacks_serving_predecessor(replica, m);
+        let is_in_the_way = if has_new_copy {
+            !is_available(m.placed.run) && self.leaving_status(now, replica) == DrainOutlook::MovableInCluster
+        } else if m.runs_generation(restored) {
+            m.search.last_rejection.is_some() && self.must_leave_node(replica)
+        } else {
+            m.stage == Stage::Idle && is_lost
+        };
+        if !is_in_the_way || self.rule_against_offer(offer).is_some() {
+            return;
+        }
+        if let Some(m) = self.mandates.get_mut(replica) {
             m.reporting.rollback = Some(Rollback { restored, newest });
         }
         self.restore_spec(now, offer, out);
-        let Some(m) = self.mandates.get_mut(&offer.replica) else { return };
-        if has_new_copy {
-            m.search.cause = if m.lacks_serving_predecessor() { Cause::NodeLost } else { Cause::Drained };
+        let Some(m) = self.mandates.get_mut(replica) else { return };
+        // The rejections of the abandoned version say nothing against this one.
+        (m.search.rejections, m.search.next_try, m.search.unplaceable_reported) = (0, now, false);
+        m.search.refused.clear();
+        if !m.runs_generation(restored) {
+            m.search.cause = if is_lost { Cause::NodeLost } else { Cause::Drained };
             m.stage.close();
             m.placed.next_send = now;
-        } else {
-            m.search.rejections = 0;
-            m.search.next_try = now;
         }
     }
 

@@ -2,7 +2,7 @@
 //! partition policies. `N1` is the silent node.
 
 use codeco_protocol::extension::Extensions;
-use codeco_protocol::messages::Rollback;
+use codeco_protocol::messages::{DrainOutlook, Rollback};
 
 use super::steps::*;
 use super::*;
@@ -183,4 +183,31 @@ fn copy_that_a_rollback_returns_to_is_noted_as_unfenced_in_the_same_step() {
     let journal = harness.journal.clone();
     harness.receive(HOME, offer);
     assert_eq!(harness.journal, journal);
+}
+
+#[test]
+fn fence_copy_on_a_silent_node_is_reported_as_unavailable_before_its_lease_ends() {
+    let mut harness = with_long_lease(fence(1), fence(1));
+    let token = harness.stage().placement().unwrap().token;
+    let sent = harness.advance(Micros::from_secs(4), N2, &[]);
+    assert_eq!(reports(&sent), [(RunPhase::Waiting, DrainOutlook::NotDraining)]);
+    let sent = harness.request_lease(N1, 900, vec![brief(token)]);
+    assert_eq!(reports(&sent), [(RunPhase::Ready, DrainOutlook::NotDraining)]);
+}
+
+#[test]
+fn run_that_returns_during_a_takeover_is_adopted_and_not_repeated_beside_itself() {
+    let job = WorkloadSpec { restart: RestartPolicy::Never, ..autonomous(1) };
+    let mut former = with_long_lease(job.clone(), job.clone());
+    let token = former.stage().placement().unwrap().token;
+    millis_until(&mut former, is_reserving_on_n2);
+
+    let mut harness = elect(long_lease(), &former.journal);
+    let mut sent = Vec::new();
+    for _ in 0..30 {
+        sent.extend(report_copy(&mut harness, N1, brief(token), job.clone()));
+        sent.extend(harness.advance(Micros::from_millis(500), N1, &[brief(token)]));
+    }
+    assert_eq!(find_reserve(&sent), None);
+    assert_eq!(harness.stage().placement().map(|copy| copy.token), Some(token));
 }
