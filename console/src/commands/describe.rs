@@ -345,6 +345,7 @@ fn app_fields(app: &AppView, now: WallTime) -> Fields {
         .with("Name", &app.name)
         .with("Namespace", &app.namespace)
         .with("Uid", app.uid)
+        .if_known("Home", app.home.clone())
         .if_known("Owner", app.object.as_ref().map(ToString::to_string))
         .if_known("Bypassed", app.object.as_ref().and_then(|object| object.bypass.clone()))
         .with("Status", app.status())

@@ -46,7 +46,9 @@ impl<'a> FailureSigns<'a> {
         let is_killed = exit == Exit::Signal(Signal::KILL.as_raw()) || exit == Exit::Code(KILLED_CHILD);
         if is_killed && self.group.and_then(ContainerGroup::memory_kills) > self.earlier_kills {
             return Some(match &self.memory_limit {
-                Some(limit) => format!("it ended with {exit}, out of memory; its limit is {limit:.32}"),
+                Some(limit) => format!(
+                    "it ended with {exit}, out of memory; its limit is {limit:.32} and may be too low"
+                ),
                 None => format!("it ended with {exit}, because its node ran out of memory"),
             });
         }

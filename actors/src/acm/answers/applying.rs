@@ -250,7 +250,11 @@ pub(super) fn apply_error(name: &AppName, why: &ApplyError) -> ApiError {
         }
         ApplyError::Changed { .. } => (409, codes::APP_CHANGED, "repeat the command"),
         ApplyError::Deleted => (404, codes::NOT_FOUND, "`codeco get apps -A` lists the applications"),
-        ApplyError::InDoubt => (503, codes::HOME_UNAVAILABLE, "apply again in some seconds"),
+        ApplyError::InDoubt => (
+            503,
+            codes::HOME_UNAVAILABLE,
+            "apply again in some seconds; if this lasts, restore the network, because the home must reach a cluster first",
+        ),
         ApplyError::Elsewhere { .. } => (409, codes::APP_ELSEWHERE, "ask that member"),
         ApplyError::SkipsWaves { .. } => (
             422,

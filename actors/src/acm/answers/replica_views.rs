@@ -67,7 +67,13 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
             mark_waiting(replica, &mut row);
         }
         if let Some(rejection) = snapshot.app.rejection_of(key) {
-            mark_rejected(rejection, wall_now(), &mut row);
+            // A copy that its runtime has not begun has no time.
+            let started = main.map(|copy| copy.fact.since).filter(|since| *since != WallTime(0));
+            mark_rejected(
+                rejection,
+                started.map_or(0, |since| wall_now().0.saturating_sub(since.0)),
+                &mut row,
+            );
         }
         if main.is_none() {
             mark_unknown_cluster(copies, &mut row);
@@ -178,13 +184,13 @@ fn mark_waiting(replica: &HomeReplica, row: &mut ReplicaView) {
 }
 
 /// Gives a replica that nodes reject one steady reason, although it goes through the same few phases again and again.
-fn mark_rejected(rejection: &LastRejection, now: WallTime, row: &mut ReplicaView) {
+fn mark_rejected(rejection: &LastRejection, copy_age_ms: u64, row: &mut ReplicaView) {
     use {ReplicaPhase as P, StatusReason as R};
     let has_own_state = match row.phase {
         // An old copy that serves reports the new one.
         P::Running => row.generation >= Some(rejection.generation),
         P::Starting if row.reason == Some(R::ReportedByLeader) => false,
-        P::Starting => row.restarts > 0 || now.0.saturating_sub(row.since.0) > REJECTION_MS,
+        P::Starting => row.restarts > 0 || copy_age_ms > REJECTION_MS,
         P::Pending => matches!(row.reason, Some(R::InsufficientCapacity | R::NodeCordoned)),
         P::Reserving | P::Unknown => false,
         P::Stopping | P::Finished | P::Failed | P::Lost => true,
@@ -477,7 +483,7 @@ mod tests {
                 "ready": phase == P::Running, "since": 1, "restarts": 0, "stale": false, "ageMs": 0,
             }))
             .unwrap();
-            mark_rejected(&LastRejection::new("no such Secret", 2), WallTime(age_ms), &mut row);
+            mark_rejected(&LastRejection::new("no such Secret", 2), age_ms, &mut row);
             assert_eq!(row.reason == Some(StatusReason::CannotStart), is_shown, "{phase:?}, {age_ms} ms");
         }
     }

@@ -58,7 +58,7 @@ fn cluster_finding(cluster: &ClusterView) -> Option<CheckView> {
             return maintenance_finding(&cluster.conditions, place);
         }
         (ClusterStatus::Unknown, _) => (
-            "none of its nodes is reachable",
+            "the member that answers reaches none of its nodes",
             format!(
                 "if it is only cut off, it keeps deciding by itself; if it is gone for good: `codeco cluster forget {name}`"
             ),

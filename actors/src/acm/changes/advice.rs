@@ -43,6 +43,7 @@ impl Commands<'_> {
                 format!("codeco describe cluster/{cluster}")
             }
             (R::SourceLost | R::SourceUnknown | R::SourceUnavailable, ..) => "codeco get sources".to_owned(),
+            (R::RolledBack, ..) => self.with_namespace(&format!("get events --app {}", self.0.name)),
             (R::ServiceUnreachable, ..) => self.with_namespace("get channels -o wide"),
             (R::ScalingImpaired, ..) => self.on_app("get scalers"),
             (
@@ -71,7 +72,8 @@ fn step(reason: StatusReason) -> &'static str {
             "find the cause in this message or in the log, and apply a fixed version"
         }
         R::ImageUnavailable => {
-            "check the image's name and tag, the pull secret, and that the node can reach the registry"
+            "fix the cause in this message, such as the image's name or tag, its pull secret, or the node's access to \
+             the registry"
         }
         R::CannotStart => {
             "fix that cause in the manifest or in the cluster; the start is retried automatically"
@@ -125,7 +127,7 @@ fn step(reason: StatusReason) -> &'static str {
         }
         R::TwoHomes => {
             "restore the network between this home and the adopter, or start the adopter again; the two then keep \
-             the latest change. `codeco get apps` at an agent of that cluster names the adopter"
+             the latest change. `codeco describe app/NAME --agent CLUSTER` shows the home that a cluster follows"
         }
         R::RolledBack => {
             "the previous version is running again; read in the app's events why the new replicas did not stay ready, and \

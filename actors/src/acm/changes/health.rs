@@ -245,7 +245,8 @@ impl<'a> Assessment<'a> {
             let grace = if is_slow { STARTING } else { Micros::ZERO };
             if self.has_lasted(StatusReason::RolloutStopped, Some(service), grace) {
                 let copy = copy.map(|row| (row, failure_of(row).unwrap_or(StatusReason::NotReady)));
-                self.problems.push(problems::stopped_rollout(&self.key, service, waves, copy));
+                let serving = self.rows.iter().filter(|row| row.service == *service && row.ready).count();
+                self.problems.push(problems::stopped_rollout(&self.key, service, waves, copy, serving));
             }
         }
         if self.circumstances.origin == Origin::Backup && self.is_rolling() && self.problems.is_empty() {
@@ -304,6 +305,7 @@ impl<'a> Assessment<'a> {
             let reason = if row.ready {
                 self.doubt_about(row)
             } else if self.is_explained(row) {
+                seen.insert((&row.service, row.index));
                 None
             } else if lacks_replicas && seen.insert((&row.service, row.index)) {
                 self.diagnose(row)
@@ -353,8 +355,11 @@ impl<'a> Assessment<'a> {
             (P::Pending, _) if row.cluster.is_none() && origin == Origin::Backup => {
                 return Some(R::HomeUnreachable);
             }
-            // Its leader has not confirmed that the job waits for its time, and a backup cannot tell.
-            (P::Reserving, _) if origin == Origin::Backup && self.view.job_kind(&row.service).is_some() => {
+            // A backup cannot tell why no node has the replica, nor whether a job waits for its time.
+            (P::Reserving, _)
+                if origin == Origin::Backup
+                    && (row.node.is_none() || self.view.job_kind(&row.service).is_some()) =>
+            {
                 return Some(R::HomeUnreachable);
             }
             (P::Lost | P::Unknown, _) if hearing == Hearing::Leaderless => {

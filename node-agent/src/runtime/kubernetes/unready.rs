@@ -67,29 +67,34 @@ fn ended(pod: &Pod, container: &ContainerStatus) -> Option<String> {
         return None;
     }
     let message = shortened(end.message.as_ref());
-    let cause = match (end.reason.as_deref(), end.exit_code, fatal_probe(pod, &container.name)) {
+    let cause = match end.reason.as_deref() {
         // The kubelet alternates between this state and waiting with that code.
-        (Some("StartError"), ..) => return Some(format!("waits: {RUN_CONTAINER_ERROR}: {message}")),
-        (Some("OOMKilled"), ..) => ", out of memory; raise its memory limit".to_owned(),
+        Some("StartError") => return Some(format!("waits: {RUN_CONTAINER_ERROR}: {message}")),
+        Some("OOMKilled") => ", out of memory; raise its memory limit".to_owned(),
         _ if !message.is_empty() => format!("; {TERMINATION_MESSAGE}: {message}"),
-        (_, KILLED | TERMINATED, Some(probe)) => {
-            format!(": it was stopped, probably because its {probe} fails")
-        }
-        (_, KILLED, None) => ": it was killed, probably for exceeding its memory limit".to_owned(),
-        _ => String::new(),
+        _ => likely_killer(pod, &container.name, end.exit_code).unwrap_or_default(),
     };
     Some(format!("ended with {}{cause}", Exit::Code(end.exit_code)))
 }
 
-/// Returns the field of a container's probe whose failure makes the kubelet stop it. Only events prove that cause.
-fn fatal_probe(pod: &Pod, name: &str) -> Option<&'static str> {
+/// Names the fields of a container that can have caused its end by a signal. Only events prove a cause.
+fn likely_killer(pod: &Pod, name: &str, exit_code: i32) -> Option<String> {
     let container = pod.spec.as_ref()?.containers.iter().find(|it| it.name == name)?;
-    match (&container.liveness_probe, &container.startup_probe) {
-        (Some(_), Some(_)) => Some("startupProbe or livenessProbe"),
-        (Some(_), None) => Some("livenessProbe"),
-        (None, Some(_)) => Some("startupProbe"),
-        (None, None) => None,
-    }
+    let limits = container.resources.as_ref().and_then(|it| it.limits.as_ref());
+    let has_hook = container.lifecycle.as_ref().is_some_and(|it| it.post_start.is_some());
+    let causes = [
+        (container.liveness_probe.is_some(), "its livenessProbe fails"),
+        (container.startup_probe.is_some(), "its startupProbe fails"),
+        (has_hook, "its postStart hook fails"),
+        (
+            exit_code == KILLED && limits.is_some_and(|it| it.contains_key("memory")),
+            "it exceeds its memory limit",
+        ),
+    ];
+    let causes: Vec<&str> =
+        causes.into_iter().filter_map(|(applies, cause)| applies.then_some(cause)).collect();
+    ([KILLED, TERMINATED].contains(&exit_code) && !causes.is_empty())
+        .then(|| format!(": it was killed, probably because {}", causes.join(" or ")))
 }
 
 impl Shared {
@@ -192,15 +197,21 @@ mod tests {
     }
 
     #[test]
-    fn stopped_container_names_its_liveness_probe() {
+    fn killed_container_names_only_the_causes_that_its_spec_allows() {
         let status = json!({"name": "a", "image": "", "imageID": "", "ready": false, "restartCount": 1,
                             "lastState": {"terminated": {"exitCode": 137}}});
-        for (container, cause) in
-            [(json!({"name": "a", "livenessProbe": {}}), "livenessProbe"), (json!({"name": "a"}), "memory")]
-        {
+        for (container, end) in [
+            (json!({"name": "a", "livenessProbe": {}}), "because its livenessProbe fails"),
+            (json!({"name": "a", "lifecycle": {"postStart": {}}}), "because its postStart hook fails"),
+            (
+                json!({"name": "a", "resources": {"limits": {"memory": "1Mi"}}}),
+                "because it exceeds its memory limit",
+            ),
+            (json!({"name": "a"}), "exit status 137"),
+        ] {
             let pod = json!({"spec": {"containers": [container]}, "status": {"containerStatuses": [status]}});
             let message = reason(&crate::kubernetes::from_json(pod).unwrap(), true).unwrap();
-            assert!(message.contains(cause), "{message}");
+            assert!(message.ends_with(end), "{message}");
         }
     }
 }
