@@ -14,6 +14,7 @@ use crate::terminal::Terminal;
 
 pub(crate) const STORIES: &[Story] = &[
     story!(status_names_the_cause_of_each_failed_start, members: 2),
+    story!(drain_that_times_out_names_its_cause, members: 2),
     story!(all_views_agree_on_every_state_with_and_without_the_hub, members: 7).on_every_change(),
     story!(condition_healthy_agrees_with_all_views_on_every_state, members: 10).needs(&KUBERNETES),
 ];
@@ -392,10 +393,25 @@ fn status_names_the_cause_of_each_failed_start() {
     );
     let refusal = stage.run(&["logs", "init"]).failed_with_exit_code(3);
     assert!(refusal.contains("migrate last logged \"schema locked\""), "{refusal}");
+    let nowhere = scripts("lost", &[("web", SERVES, json!({}))], &json!({"nodeSelector": {"disk": "ssd"}}));
+    stage.run_with(&["apply", "-f", "-"], &nowhere.to_string()).ok();
+    stage.await_output(&["status"], "lost/web-0 cannot be placed");
+    let refusal = stage.run(&["logs", "lost"]).failed_with_exit_code(3);
+    assert!(refusal.contains("disk=ssd"), "{refusal}");
     until("the program that cannot be run has been tried again", || {
         let replicas = stage.list(&["get", "replicas"]);
         let retried = replicas.iter().find(|row| row["app"] == "typo" && row["restarts"].as_u64() > Some(0));
         assert!(retried.is_none_or(|row| row["reason"] != "CrashLoop"), "{retried:?}");
         retried.filter(|row| row["reason"] == "CannotStart").map(drop).ok_or_else(|| format!("{replicas:?}"))
+    });
+}
+
+fn drain_that_times_out_names_its_cause() {
+    let stage = Stage::new(1, 1, RuntimeKind::Process);
+    stage.apply_and_wait(&scripts("shop", &[("web", SERVES, json!({}))], &json!({})));
+    until("the drain says why the replica stays", || {
+        let refusal = stage.run(&["drain", "edge-1/node-1", "--timeout", "1s"]).failed_with_exit_code(7);
+        let error = refusal.lines().find(|line| line.starts_with("error:")).unwrap();
+        if error.contains("until a node can run the new copy (") { Ok(()) } else { Err(refusal) }
     });
 }

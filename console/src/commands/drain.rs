@@ -7,7 +7,8 @@ use clap::Args;
 use codeco_hub::api::{MaintenanceMode, MaintenanceRequest};
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
-    AppView, ClusterView, DataPolicy, DataView, List, NodeView, ReplicaPhase, ReplicaView, ServiceView, codes,
+    AppView, ClusterView, DataPolicy, DataView, List, NodeView, ReplicaPhase, ReplicaView, ServiceView,
+    StatusReason, codes,
 };
 use codeco_protocol::ids::{ClusterName, NodeName};
 use serde::Serialize;
@@ -158,9 +159,9 @@ impl DrainArgs {
                     self.timeout,
                     names(&remaining)
                 );
-                return Err(Failure::new(ExitClass::Timeout, codes::TIMEOUT, message)
-                    .about(target.to_string())
-                    .next("the drain continues; `codeco explain app/NAME` says what a replica waits for"));
+                let failure =
+                    Failure::new(ExitClass::Timeout, codes::TIMEOUT, message).about(target.to_string());
+                return Err(with_first_blocker(&client, &remaining, failure));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -255,6 +256,23 @@ fn source_warnings(replicas: &[ReplicaView], apps: &[AppView], target: &Maintena
         )
     };
     replicas.iter().filter(is_held).map(warning).collect()
+}
+
+/// Adds the reason why the first of the `remaining` replicas stays, and its application's worst problem.
+fn with_first_blocker(client: &Client, remaining: &[ReplicaView], mut failure: Failure) -> Failure {
+    let first = &remaining[..remaining.len().min(1)];
+    let mut next = "`codeco explain app/NAME` says what a replica waits for".to_owned();
+    for row in first.iter().filter(|row| !row.message.is_empty()) {
+        failure.body.message += &format!(". {}: {}", names(first), row.message);
+    }
+    let apps = apps_of(client, first).unwrap_or_default();
+    if let Some(problem) = apps.iter().find_map(|app| app.problems.first()) {
+        if problem.reason != StatusReason::DrainBlocked {
+            failure.body.message += &format!("; {problem}");
+        }
+        next = problem.next.clone().unwrap_or(next);
+    }
+    failure.next(format!("the drain continues; {next}"))
 }
 
 fn names(rows: &[ReplicaView]) -> String {

@@ -342,7 +342,11 @@ fn exactly_one<R: Row>(mut found: Vec<R>, kind: Kind, name: &str) -> Result<R, F
     match (found.len(), found.pop()) {
         (1, Some(only)) => Ok(only),
         (0, _) | (_, None) => {
-            Err(Failure::not_found(format!("{kind}/{name}")).next(format!("codeco get {}", R::PATH)))
+            let next = match kind {
+                Kind::App => "check the name and -n with `codeco get apps -A`".to_owned(),
+                _ => format!("codeco get {}", R::PATH),
+            };
+            Err(Failure::not_found(format!("{kind}/{name}")).next(next))
         }
         (count, _) => Err(Failure::usage(format!("{kind}/{name} matches {count} {}", R::PATH))
             .next(format!("write its full name: codeco get {}", R::PATH))),

@@ -145,12 +145,17 @@ impl Status {
 fn away_from_home(app: &AppView, home: &str, gaps: &[String]) -> Failure {
     let namespace = &app.namespace;
     let name = &app.name;
-    let message =
-        format!("only the home of app {namespace}/{name}, {home}, knows the details of its rollout");
+    // The name may be followed by that of the member whose backup has answered.
+    let home = home.split(' ').next().unwrap_or(home);
+    let state = if gaps.is_empty() { "" } else { " and is unreachable" };
+    let message = format!(
+        "the rollout of app {namespace}/{name} is known only to {home}, which manages the app{state}"
+    );
     let next = match home.split_once('/') {
-        _ if !gaps.is_empty() => {
-            format!("that home is unreachable; `codeco get app/{name} -n {namespace}` shows what is known")
-        }
+        _ if !gaps.is_empty() => format!(
+            "start {home} again or restore its network; meanwhile `codeco get app/{name} -n {namespace}` shows the \
+             replicas, which keep running"
+        ),
         Some((cluster, _)) => format!("run the command again with `--agent {cluster}`"),
         None => "run the command again with that hub's context, and without --agent".to_owned(),
     };
@@ -202,6 +207,6 @@ mod tests {
     fn silent_home_is_no_error_of_usage() {
         let failure = away_from_home(&fleet::app(), "hub", &["the home is unreachable".to_owned()]);
         assert_eq!(failure.class, ExitClass::Error);
-        assert!(failure.to_text().contains("that home is unreachable"), "{failure:?}");
+        assert!(failure.to_text().contains("start hub again"), "{failure:?}");
     }
 }

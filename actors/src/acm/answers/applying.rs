@@ -253,7 +253,7 @@ pub(super) fn apply_error(name: &AppName, why: &ApplyError) -> ApiError {
         ApplyError::InDoubt => (
             503,
             codes::HOME_UNAVAILABLE,
-            "apply again in some seconds; if this lasts, restore the network, because the home must reach a cluster first",
+            "apply again in some seconds; if this lasts, restore its network, because it must reach a cluster first",
         ),
         ApplyError::Elsewhere { .. } => (409, codes::APP_ELSEWHERE, "ask that member"),
         ApplyError::SkipsWaves { .. } => (

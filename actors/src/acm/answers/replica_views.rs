@@ -5,7 +5,7 @@
 use codeco_fabric::clock::wall_now;
 use codeco_fabric::peers::SharedState;
 use codeco_membership::{Liveness, View};
-use codeco_placement::home::{App, HomeReplica};
+use codeco_placement::home::{App, HomeReplica, RolloutWait};
 use codeco_protocol::api::{ReplicaPhase, ReplicaView, SourceStatus, StatusReason, rfc3339};
 use codeco_protocol::compat::sentences::{start_failure_in, tracking_failure};
 use codeco_protocol::gossip::ReplicaFact;
@@ -59,7 +59,9 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
         let progress = snapshot.changes.iter().find(|(name, _)| name == service);
         let rollout_wait = progress.and_then(|(_, progress)| progress.waits.get(index));
         if let Some(reason) = rollout_wait {
-            let wait = format!("its replacement waits {reason}");
+            let cause = replica.waiting.as_ref().filter(|_| *reason == RolloutWait::Room);
+            let cause = cause.map_or_default(|it| format!(" ({})", it.message));
+            let wait = format!("its replacement waits {reason}{cause}");
             row.message = if row.message.is_empty() { wait } else { join(&row.message, &wait) };
         }
         // For a serving copy that the home holds back, the lead would only repeat that.

@@ -5,6 +5,7 @@ use codeco_fabric::clock::boot_now;
 use codeco_fabric::peers::{InspectError, InspectRequest};
 use codeco_fabric::tunnel::{self, OpenError, Tunnel};
 use codeco_membership::View;
+use codeco_placement::home::App;
 use codeco_protocol::api::{ErrorCode, ExecStep, ExecView, LogPage, LogSelection, codes};
 use codeco_protocol::ids::{AppName, AppUid, MemberId, ReplicaId};
 use codeco_protocol::messages::RunPhase;
@@ -21,6 +22,12 @@ const NAME_ANOTHER: &str = "check the name of the container, and of the node if 
 /// Returns a node's words with the name of the replica's application. Its runtime knows only the uid.
 fn with_name(words: &str, replica: &ReplicaId, app: &AppName) -> String {
     words.replace(&replica.to_string(), &format!("{app}/{}-{}", replica.service, replica.index))
+}
+
+fn cause_of_absence<'a>(app: &'a App, replica: &ReplicaId) -> Option<&'a String> {
+    let key = (replica.service.clone(), replica.index);
+    let unplaced = || app.replicas.get(&key)?.waiting.as_ref().filter(|it| it.reason.health().is_some());
+    app.rejection_of(&key).map(|it| &it.reason).or_else(|| Some(&unplaced()?.message))
 }
 
 fn internal(why: &serde_json::Error) -> ApiError {
@@ -72,7 +79,13 @@ impl MemberFleet {
             if let Some(mandate) = mandate {
                 self.ensure_reported(&mandate.cluster).await?;
             }
-            return Err(not_found(format!("{object} is not running on any node")));
+            let cause = found.and_then(|snapshot| cause_of_absence(&snapshot.app, &replica));
+            let mut refusal = not_found(format!("{object} is not running on any node"));
+            if let Some(cause) = cause {
+                refusal.body.message += &format!(", because it cannot be placed: {cause}");
+                refusal.body.next = Some("fix that cause; `codeco status` has the next step".to_owned());
+            }
+            return Err(refusal);
         };
         let (node, node_name) = self.find_node_for(&node, taken_from).await?;
         Ok(Located { replica, app, object, node, node_name, copies })

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use codeco_protocol::api::{
-    AppHealth, AppPhase, AppView, Condition, ConditionStatus, Problem, ReplicaPhase, ReplicaView,
+    AppHealth, AppPhase, AppView, Condition, ConditionStatus, Problem, ReplicaPhase, ReplicaView, RolledBack,
     RolloutPhase, SCALING_ACTIVE, SOURCES_AVAILABLE, StatusReason,
 };
 use codeco_protocol::ids::{ClusterName, ServiceName};
@@ -245,8 +245,8 @@ impl<'a> Assessment<'a> {
             let grace = if is_slow { STARTING } else { Micros::ZERO };
             if self.has_lasted(StatusReason::RolloutStopped, Some(service), grace) {
                 let copy = copy.map(|row| (row, failure_of(row).unwrap_or(StatusReason::NotReady)));
-                let serving = self.rows.iter().filter(|row| row.service == *service && row.ready).count();
-                self.problems.push(problems::stopped_rollout(&self.key, service, waves, copy, serving));
+                let is_down = !self.rows.iter().any(|row| row.service == *service && self.may_serve(row));
+                self.problems.push(problems::stopped_rollout(&self.key, service, waves, copy, is_down));
             }
         }
         if self.circumstances.origin == Origin::Backup && self.is_rolling() && self.problems.is_empty() {
@@ -329,6 +329,12 @@ impl<'a> Assessment<'a> {
 
     fn hearing_of(&self, row: &ReplicaView) -> Hearing {
         row.cluster.as_ref().map_or(Hearing::Led, self.circumstances.hearing)
+    }
+
+    fn may_serve(&self, row: &ReplicaView) -> bool {
+        row.ready
+            || row.reason == Some(StatusReason::ClusterUnreachable)
+            || self.hearing_of(row) != Hearing::Led
     }
 
     /// Returns the input that is missing to call a ready replica healthy.
@@ -470,8 +476,18 @@ impl<'a> Assessment<'a> {
             }
         }
         if let Some(rollback) = &view.rolled_back {
-            self.problems.push(problems::of_app(&self.key, StatusReason::RolledBack, &rollback.reason));
+            let detail = self.cause_of_rollback(rollback).unwrap_or_else(|| rollback.reason.clone());
+            self.problems.push(problems::of_app(&self.key, StatusReason::RolledBack, &detail));
         }
+    }
+
+    /// Returns the evidence against the version that was rolled back. Its copies are gone, so only earlier states have it.
+    fn cause_of_rollback(&self, rollback: &RolledBack) -> Option<String> {
+        if let Some(known) = self.earlier_problems().find(|it| it.reason == StatusReason::RolledBack) {
+            return known.detail.clone();
+        }
+        let before = self.circumstances.before.filter(|it| it.generation == rollback.failed_generation)?;
+        Some(format!("{}: {}", rollback.reason, before.problems.first()?.detail.as_ref()?))
     }
 }
 

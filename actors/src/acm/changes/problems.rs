@@ -224,16 +224,16 @@ pub(super) fn of_replicas(key: &AppKey, reason: StatusReason, rows: &[&ReplicaVi
 }
 
 /// Returns the problem of a stopped rollout. `copy` is a copy of the new version that is not ready, with its reason.
-/// `serving` is the number of the service's ready copies.
+/// `is_down` is true if the service is known to have no ready copy.
 pub(super) fn stopped_rollout(
     key: &AppKey,
     service: &ServiceName,
     waves: Option<&RolloutView>,
     copy: Option<(&ReplicaView, StatusReason)>,
-    serving: usize,
+    is_down: bool,
 ) -> Problem {
     let wave = waves.map_or_default(|rollout| format!(" in wave {} of {}", rollout.wave, rollout.waves));
-    let outage = if serving == 0 { " and no replica is ready" } else { "" };
+    let outage = if is_down { " and no replica is ready" } else { "" };
     let stopped = format!("the rollout of app {} has stopped{wave}{outage}", app_name(key));
     let of_waves = waves.and_then(|rollout| evidence(&rollout.message));
     let Some((row, cause)) = copy else {

@@ -67,7 +67,9 @@ pub enum ApplyError {
     #[error("the application has been deleted")]
     Deleted,
     /// The home is still checking its journal against the keepers' backups.
-    #[error("the home has just started, and asks its standbys whether its journal is up to date")]
+    #[error(
+        "the member that manages this app has just restarted, and has yet to check its state with the clusters"
+    )]
     InDoubt,
     /// The home keeps a backup of another home's application with this name.
     #[error("its home is {home}")]

@@ -417,7 +417,7 @@ impl Home {
             let mut reason = feasibility::explain(&requests, &reasons);
             if let Some(cluster) = entry.growing_cluster(now) {
                 reason = format!(
-                    "{reason}; cluster {cluster} keeps a placeholder pod, for which an autoscaler adds a node"
+                    "{reason}; cluster {cluster} keeps a placeholder pod in case it has a node autoscaler"
                 );
             } else if let Some(obstacle) = growth_obstacle {
                 reason = format!("{reason}; no autoscaler is asked for a node, because {obstacle}");

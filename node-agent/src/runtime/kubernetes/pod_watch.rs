@@ -424,7 +424,10 @@ impl Shared {
         let is_new_reason =
             std::mem::replace(&mut run.unready_reason, unready_reason.clone()) != unready_reason;
         drop(state);
-        if let Some(message) = unready_reason.filter(|_| is_new_reason) {
+        // A container without a readiness probe can be ready again before any status has shown its exit.
+        let has_unseen_exit = has_restarted && [&previous_phase, &phase] == [&ReplicaPhase::Running; 2];
+        let unseen_exit = has_unseen_exit.then(|| super::unready::last_exit(pod)).flatten();
+        if let Some(message) = unready_reason.filter(|_| is_new_reason).or(unseen_exit) {
             self.emit(&replica, token, RuntimeEventKind::Unready { message });
         }
         if phase != previous_phase

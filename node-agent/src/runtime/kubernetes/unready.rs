@@ -42,6 +42,14 @@ pub(super) fn reason(pod: &Pod, with_exits: bool) -> Option<String> {
     })
 }
 
+/// Describes the last exit of a container that has been restarted.
+pub(super) fn last_exit(pod: &Pod) -> Option<String> {
+    let containers = pod.status.as_ref()?.container_statuses.iter().flatten();
+    let end = |it: &&ContainerStatus| it.last_state.as_ref()?.terminated.as_ref()?.finished_at.clone();
+    let latest = containers.filter(|it| it.restart_count > 0).max_by_key(end)?;
+    Some(format!("container {} {}", latest.name, ended(pod, latest)?))
+}
+
 fn shortened(message: Option<&String>) -> String {
     let line = message.map_or_default(|text| text.trim().replace(char::is_control, " "));
     let chars: Vec<char> = line.chars().collect();
@@ -210,8 +218,10 @@ mod tests {
             (json!({"name": "a"}), "exit status 137"),
         ] {
             let pod = json!({"spec": {"containers": [container]}, "status": {"containerStatuses": [status]}});
-            let message = reason(&crate::kubernetes::from_json(pod).unwrap(), true).unwrap();
+            let pod = crate::kubernetes::from_json(pod).unwrap();
+            let message = reason(&pod, true).unwrap();
             assert!(message.ends_with(end), "{message}");
+            assert_eq!(last_exit(&pod), Some(message));
         }
     }
 }

@@ -182,3 +182,14 @@ fn state_that_0_3_0_has_stored_keeps_its_problems() {
     );
     assert_eq!(serde_json::from_str::<AppState>(&serde_json::to_string(&state).unwrap()).unwrap(), state);
 }
+
+#[test]
+fn stopped_rollout_reports_an_outage_only_if_it_is_known() {
+    let mut case = Case::new();
+    case.lineage.failed_versions.push(web(0).0);
+    let unasked = ReplicaView { reason: Some(R::ClusterUnreachable), ..replica(P::Unknown) };
+    for (row, is_down) in [(replica(P::Failed), true), (replica(P::Running), false), (unasked, false)] {
+        let message = &case.judge(2, &[row]).problems[0].message;
+        assert_eq!(message.contains("no replica is ready"), is_down, "{message}");
+    }
+}

@@ -13,6 +13,7 @@ pub(super) struct Case {
     pub(super) waited: Micros,
     hearing: Hearing,
     generation: u64,
+    rolled_back: Option<codeco_protocol::api::RolledBack>,
     _folder: tempfile::TempDir,
 }
 
@@ -27,6 +28,7 @@ impl Case {
             is_draining: false,
             waited: Micros::from_secs(600),
             generation: 1,
+            rolled_back: None,
             _folder: folder,
         }
     }
@@ -34,6 +36,7 @@ impl Case {
     pub(super) fn judge(&self, at: u64, rows: &[ReplicaView]) -> AppState {
         let view = AppView {
             generation: self.generation,
+            rolled_back: self.rolled_back.clone(),
             replicas_ready: rows.iter().any(|row| row.ready).into(),
             replicas_finished: rows.iter().any(|row| row.phase == P::Finished).into(),
             ..view(P::Pending)
@@ -314,4 +317,22 @@ fn home_that_a_cluster_ignores_says_so_once_the_other_home_has_had_time_to_conne
     case.waited = Micros::from_secs(10);
     assert_eq!(case.enter(3, &[replica(P::Running)]), AppHealth::Changing);
     assert!(case.trouble(None).message.contains("member east/n1 has adopted it"));
+}
+
+#[test]
+fn automatic_rollback_keeps_the_evidence_against_the_failed_version() {
+    let mut case = Case::new();
+    case.generation = 2;
+    case.enter(2, &[ReplicaView { restarts: 3, message: "exit status 3".into(), ..replica(P::Starting) }]);
+    case.generation = 3;
+    case.rolled_back = Some(codeco_protocol::api::RolledBack {
+        failed_generation: 2,
+        restored_generation: 1,
+        reason: "web has failed".into(),
+        failed_manifest: String::new(),
+    });
+    for at in [3, 4] {
+        case.enter(at, &[replica(P::Running)]);
+        assert!(case.trouble(None).message.ends_with("web has failed: exit status 3"));
+    }
 }
