@@ -91,8 +91,8 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
         }
         HomeNote::AdoptedApp(uid, name, previous_epoch) => {
             let message = format!(
-                "its home {} has been unreachable for adoptAfter: {} has adopted the application; its replicas \
-                 keep running",
+                "its home (the hub or agent that manages it), {}, has been unreachable for longer than adoptAfter, so \
+                 {} has adopted the application; its replicas keep running",
                 name_of(previous_epoch.owner),
                 member.full_name()
             );
@@ -123,8 +123,9 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
         }
         HomeNote::ChangeConflict { app: uid, name, kept, discarded } => {
             let message = format!(
-                "{kept} and {discarded} both acted as its home while they were disconnected. The state at {kept} stays, \
-                 and the last apply or delete at {discarded} was discarded. Repeat it if you still want it.",
+                "{kept} and {discarded} both managed this app while they were disconnected. The state at {kept} stays, \
+                 and the last apply or delete at {discarded} was discarded. If you still want it, repeat it at the \
+                 `Home` that `codeco describe` names.",
                 kept = name_of(kept),
                 discarded = name_of(discarded)
             );

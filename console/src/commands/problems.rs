@@ -65,8 +65,9 @@ pub(super) fn failure_of(client: &Client, app: &AppView, problem: &Problem) -> F
 /// Adds the last log line and the next step of the application's worst problem to the error of a wait.
 pub(super) fn with_worst_problem(client: &Client, app: &AppView, mut failure: Failure) -> Failure {
     let Some(problem) = app.problems.first() else { return failure };
-    // The counts of a stopped rollout may look healthy, because the old copies serve.
-    if problem.reason == StatusReason::RolloutStopped && failure.class == ExitClass::Timeout {
+    // The counts may look healthy, because the old copies serve.
+    let is_held = matches!(problem.reason, StatusReason::RolloutStopped | StatusReason::TwoHomes);
+    if is_held && failure.class == ExitClass::Timeout {
         failure.body.message = format!("timed out: {problem}");
     }
     if let Some(line) = last_log_line(client, app, problem) {

@@ -152,8 +152,8 @@ impl MemberFleet {
             let present = home.find(&spec.context.namespace, &spec.context.name);
             warnings.extend(present.and_then(|(_, app)| app.other_home_followed()).map(|(cluster, _)| {
                 format!(
-                    "another member has adopted this app, so cluster {cluster} gets the change only once this home \
-                     can reach that member; see `codeco status`"
+                    "this change is on hold: another machine took over managing the app during an outage, and cluster \
+                     {cluster} gets the change only once that machine can be reached from here"
                 )
             }));
             let data_warnings = present.map_or_default(|(_, app)| app.data_warnings(&spec));

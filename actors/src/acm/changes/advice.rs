@@ -43,6 +43,7 @@ impl Commands<'_> {
                 format!("codeco describe cluster/{cluster}")
             }
             (R::SourceLost | R::SourceUnknown | R::SourceUnavailable, ..) => "codeco get sources".to_owned(),
+            (R::TwoHomes, Some(cluster), _) => format!("{} --agent {cluster}", self.on_app("describe")),
             (R::RolledBack, ..) => self.with_namespace(&format!("get events --app {}", self.0.name)),
             (R::ServiceUnreachable, ..) => self.with_namespace("get channels -o wide"),
             (R::ScalingImpaired, ..) => self.on_app("get scalers"),
@@ -126,8 +127,8 @@ fn step(reason: StatusReason) -> &'static str {
              new copy, or undo the change"
         }
         R::TwoHomes => {
-            "restore the network between this home and the adopter, or start the adopter again; the two then keep \
-             the latest change. `codeco describe app/NAME --agent CLUSTER` shows the home that a cluster follows"
+            "start that machine again, or restore the network to it; the latest change then wins. An agent of that \
+             cluster names the machine as the app's `Home`"
         }
         R::RolledBack => {
             "the previous version is running again; read in the app's events why the new replicas did not stay ready, and \

@@ -28,6 +28,9 @@ const UNREPORTED: Micros = Micros::from_secs(10);
 const PLACING: Micros = Micros::from_secs(30);
 /// Grace period of a copy that starts or stops without any obstacle, which may include pulling an image.
 const STARTING: Micros = Micros::from_secs(180);
+/// Time for which a replica must stay ready to end a crash loop, and the number of restarts that make one.
+const RECOVERED: Micros = Micros::from_secs(30);
+const LOOP_RESTARTS: u32 = 2;
 /// Pause between two questions to another home whose rollout is in its last soak.
 const SOAK_POLL: Micros = Micros::from_secs(10);
 
@@ -80,6 +83,7 @@ pub(in crate::acm) fn assess_app(
         assessment.check_rollouts();
         assessment.check_jobs();
         assessment.check_replicas(view.replicas_ready < wanted);
+        assessment.check_relapses();
         assessment.check_replacements();
         assessment.check_conditions();
     }
@@ -181,6 +185,11 @@ impl<'a> Assessment<'a> {
 
     fn has(&self, reason: StatusReason, service: &ServiceName) -> bool {
         self.problems.iter().any(|it| it.reason == reason && it.service.as_ref() == Some(service))
+    }
+
+    /// Returns `true` if the application had such a problem before, in any generation.
+    fn had(&self, reason: StatusReason) -> bool {
+        self.circumstances.before.is_some_and(|before| before.problems.iter().any(|it| it.reason == reason))
     }
 
     /// Returns the problems that the application had before, in the same generation.
@@ -321,6 +330,23 @@ impl<'a> Assessment<'a> {
         }
     }
 
+    /// Keeps the crash loop of a replica that is ready between its crashes, until it has stayed ready for a while.
+    fn check_relapses(&mut self) {
+        let rest = RECOVERED.saturating_sub(self.circumstances.waited);
+        for earlier in self.earlier_problems().filter(|it| it.reason == StatusReason::CrashLoop) {
+            let is_between_crashes = |row: &&ReplicaView| {
+                (Some(&row.service), Some(row.index)) == (earlier.service.as_ref(), earlier.index)
+                    && row.ready
+                    && row.restarts >= LOOP_RESTARTS
+            };
+            let Some(row) = self.rows.iter().find(is_between_crashes) else { continue };
+            if rest > Micros::ZERO && !self.replicas.contains_key(&(StatusReason::CrashLoop, &row.service)) {
+                self.problems.push(earlier.clone());
+                self.look_again_after(rest);
+            }
+        }
+    }
+
     /// Returns `true` if a failed run or a stopped rollout already stands for a copy that is not ready.
     fn is_explained(&self, row: &ReplicaView) -> bool {
         self.has(StatusReason::JobFailed, &row.service)
@@ -447,9 +473,9 @@ impl<'a> Assessment<'a> {
     /// Finds a second home. After a partition the two usually meet within the grace period.
     fn check_ownership(&mut self) {
         if let Some((cluster, home)) = &self.circumstances.lineage.other_home
-            && self.has_lasted(StatusReason::TwoHomes, None, UNREPORTED)
+            && (self.had(StatusReason::TwoHomes) || self.has_lasted(StatusReason::TwoHomes, None, UNREPORTED))
         {
-            self.problems.push(problems::other_home(&self.key, cluster, home));
+            self.problems.push(problems::other_home(&self.key, cluster, home.as_deref()));
         }
     }
 

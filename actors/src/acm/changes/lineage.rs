@@ -26,8 +26,8 @@ pub(in crate::acm) struct Lineage {
     pub(super) jobs: Vec<ServiceName>,
     /// The services and generations of the copies that do not run the newest workload.
     pub(super) outdated: BTreeSet<(ServiceName, u64)>,
-    /// A cluster that ignores this home, and the name of the home that it follows.
-    pub(super) other_home: Option<(ClusterName, String)>,
+    /// A cluster that ignores this home, and the name of the home that it follows, if that is known.
+    pub(super) other_home: Option<(ClusterName, Option<String>)>,
     /// The replicas for whose replacement the home finds no place, or none in which it becomes ready.
     pub(super) blocked: BTreeSet<(ServiceName, u32)>,
 }
@@ -76,7 +76,9 @@ impl Lineage {
             may_wait: names(&|service| service.spec.start_within().is_some()),
             jobs: names(&|service| service.spec.is_job() && service.spec.ends_run_on_failure()),
             outdated: rows.iter().filter_map(outdated).collect(),
-            other_home: app.other_home_followed().map(|(cluster, home)| (cluster.clone(), name_of(home))),
+            other_home: app.other_home_followed().map(|(cluster, home)| {
+                (cluster.clone(), Some(name_of(home)).filter(|name| *name != home.to_string()))
+            }),
             blocked,
         }
     }

@@ -257,11 +257,12 @@ pub(super) fn unreachable_home(key: &AppKey) -> Problem {
     Problem::new(StatusReason::HomeUnreachable, message)
 }
 
-pub(super) fn other_home(key: &AppKey, cluster: &ClusterName, home: &str) -> Problem {
+pub(super) fn other_home(key: &AppKey, cluster: &ClusterName, home: Option<&str>) -> Problem {
     let message = format!(
-        "changes to app {} made here may have no effect, because member {home} has adopted it and cluster \
-         {cluster} follows that member",
-        app_name(key)
+        "changes to app {} are on hold: {} took over managing it during an outage and cannot be reached from here, \
+         and cluster {cluster} now takes changes only from there",
+        app_name(key),
+        home.unwrap_or("another machine")
     );
     Problem { cluster: Some(cluster.clone()), ..Problem::new(StatusReason::TwoHomes, message) }
 }

@@ -41,7 +41,8 @@ impl Lead {
             request.claims.iter().chain(request.own_claims.iter().filter(exists)).find(is_missing)?;
         let reason = || {
             FilterReason::Other(format!(
-                "node lacks the volume claim: create the directory claims/{missing:.320} in its agent's state directory"
+                "node lacks the volume claim: create the directory claims/{missing:.320} in its agent's state directory \
+                 (by default /var/lib/codeco/agent)"
             ))
         };
         Rule::ClaimsFilterNodes.is_enabled().then(reason)

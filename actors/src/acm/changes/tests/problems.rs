@@ -193,3 +193,16 @@ fn stopped_rollout_reports_an_outage_only_if_it_is_known() {
         assert_eq!(message.contains("no replica is ready"), is_down, "{message}");
     }
 }
+
+#[test]
+fn crash_loop_lasts_while_its_replica_is_ready_between_crashes() {
+    for (restarts, expected) in [(1, AppHealth::Well), (2, AppHealth::Short)] {
+        let mut case = Case::new();
+        case.waited = Micros::from_secs(1);
+        case.enter(2, &[ReplicaView { restarts, ..replica(P::Starting) }]);
+        let ready = [ReplicaView { restarts, ..replica(P::Running) }];
+        assert_eq!(case.enter(3, &ready), expected);
+        case.waited = Micros::from_secs(31);
+        assert_eq!(case.enter(4, &ready), AppHealth::Well);
+    }
+}

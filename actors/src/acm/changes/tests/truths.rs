@@ -311,12 +311,12 @@ fn last_soak_of_another_home_is_progressing() {
 #[test]
 fn home_that_a_cluster_ignores_says_so_once_the_other_home_has_had_time_to_connect() {
     let mut case = Case::new();
-    case.lineage.other_home = Some((cluster_name(0), "east/n1".to_owned()));
+    case.lineage.other_home = Some((cluster_name(0), Some("east/n1".into())));
     case.waited = Micros::from_secs(1);
     assert!(case.judge(2, &[replica(P::Running)]).problems.is_empty());
     case.waited = Micros::from_secs(10);
     assert_eq!(case.enter(3, &[replica(P::Running)]), AppHealth::Changing);
-    assert!(case.trouble(None).message.contains("member east/n1 has adopted it"));
+    assert!(case.trouble(None).message.contains("east/n1 took over"));
 }
 
 #[test]
