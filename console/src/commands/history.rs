@@ -242,10 +242,17 @@ fn nothing_found(name: &AppName, versions: &[RevisionView], to: Option<u64>) -> 
         Some(generation) => Failure::not_found(format!("generation {generation} of app/{name}")).next(
             format!("after a restart, the oldest version is listed under its last generation only; {kept}"),
         ),
-        None => Failure::not_found(format!("an earlier version of app/{name}")).next(format!(
-            "nothing was changed; apply a corrected manifest instead. Only --to goes back to a version that was rolled \
-             back automatically or differs only in scale; {kept}"
-        )),
+        None => {
+            let skipped = if versions.len() > 1 {
+                format!(
+                    "; {kept}, and --to N also accepts one that has failed or differs only in its number of replicas"
+                )
+            } else {
+                "; the present version is the only one".to_owned()
+            };
+            Failure::not_found(format!("an earlier version of app/{name}"))
+                .next(format!("nothing was changed; apply a corrected manifest instead{skipped}"))
+        }
     }
 }
 

@@ -196,12 +196,12 @@ fn replicas_left(replicas: &[ReplicaView]) -> String {
     let unreachable = replicas.iter().find_map(|replica| {
         let cluster = replica.cluster.as_ref()?;
         let (place, command) = match (replica.reason?, &replica.node) {
-            (StatusReason::NodeUnreachable, Some(node)) => (format!("node {cluster}/{node}"), "node"),
-            (StatusReason::ClusterUnreachable, _) => (format!("cluster {cluster}"), "cluster"),
+            (StatusReason::NodeUnreachable, Some(node)) => (format!("node {cluster}/{node} and its cluster are"), "node"),
+            (StatusReason::ClusterUnreachable, _) => (format!("cluster {cluster} is"), "cluster"),
             _ => return None,
         };
         Some(format!(
-            "{count}; {}-{} stops once {place} is reachable again. If that is gone for good, run `codeco {command} forget`",
+            "{count}; {}-{} stops once {place} reachable again. If the {command} is gone for good, run `codeco {command} forget`",
             replica.service, replica.index
         ))
     });

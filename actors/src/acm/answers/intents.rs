@@ -317,8 +317,12 @@ pub(super) fn runtime_warnings(
                 0 => String::new(),
                 count => format!(" and {count} more"),
             };
+            let meaning = match runtime {
+                PlainRuntime::Process => ", which run `command` directly and use no containers",
+                PlainRuntime::Containers => "",
+            };
             warnings.push(format!(
-                "service {}: {named}{more} {effect} on nodes with the runtime {name}",
+                "service {}: {named}{more} {effect} on nodes with the runtime {name}{meaning}",
                 service.name
             ));
         }
@@ -382,7 +386,8 @@ mod tests {
         assert_eq!(
             runtime_warnings(&resolved, PlainRuntime::Process, true),
             [
-                "service web: podMetadata has no effect on nodes with the runtime process",
+                "service web: podMetadata has no effect on nodes with the runtime process, which run `command` \
+                 directly and use no containers",
                 "service web: service has no effect on nodes with the runtime process; there its name resolves only \
                  for callers with serviceChannels to it"
             ]
@@ -398,7 +403,11 @@ mod tests {
         };
         assert_eq!(
             warnings("image: i, command: [c]"),
-            ["service web: containers[0].image has no effect on nodes with the runtime process", ""]
+            [
+                "service web: containers[0].image has no effect on nodes with the runtime process, which run `command` \
+                 directly and use no containers",
+                ""
+            ]
         );
         assert_eq!(
             warnings("command: [c]"),

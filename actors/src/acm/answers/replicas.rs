@@ -168,7 +168,7 @@ impl Located {
                     return refusal;
                 };
                 let cause = copy.fact.state.message.as_ref().map_or_default(|it| format!(": {it}"));
-                let message = format!("{words}; its copy on {} is not ready{cause}", self.node_name);
+                let message = format!("node {}: {words}; the replica is not ready{cause}", self.node_name);
                 error(status, code, object, message, &self.advice_for_unready(code))
             }
             InspectError::Unreachable(_) => {
