@@ -65,7 +65,7 @@ fn old_copy_serves_beside_a_broken_one_through_a_restart_and_a_rollback() {
 
     apply(&fleet, "broken", &[]);
     await_output(&fleet, &["logs", "app/till"], |log| log.matches("starting broken").count() > 1);
-    await_output(&fleet, &replicas, |list| list.contains("serves until generation 2"));
+    await_output(&fleet, &replicas, |list| list.contains("generation 2; the old copy keeps serving"));
     assert_eq!(await_only(&fleet, "first"), pid);
 
     fleet.local.kill_agent(0);
@@ -75,7 +75,7 @@ fn old_copy_serves_beside_a_broken_one_through_a_restart_and_a_rollback() {
     assert_eq!(await_only(&fleet, "first"), pid);
 
     fleet.codeco(&["rollback", "app/till", "--wait"]).unwrap();
-    await_output(&fleet, &replicas, |list| !list.contains("serves until"));
+    await_output(&fleet, &replicas, |list| !list.contains("the old copy"));
     await_only(&fleet, "first");
     apply(&fleet, "second", &["--wait"]);
     await_only(&fleet, "second");
