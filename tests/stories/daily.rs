@@ -39,7 +39,7 @@ fn change_is_planned_followed_in_logs_and_rolled_back() {
         stage
             .run(&["rollback", "app/shop"])
             .failed_with_exit_code(3)
-            .contains("the history has generation 1")
+            .contains("present version is the only one")
     );
     // `logs -f` keeps following the replica through all the changes below.
     let mut follower = Command::new(program());
