@@ -99,6 +99,8 @@ impl Client {
             // This request waits until the agent accepts the token's proof. The command reports any other failure.
             let _ = hub.api_authority_of(agent.clone());
         } else if let ChosenAgent::OfCluster(cluster) = chosen
+            // A listed member may be in a cluster that the hub has not heard of.
+            && context.members.is_empty()
             && !agents.is_empty()
             && hub.lacks_cluster(cluster)
         {
