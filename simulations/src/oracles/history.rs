@@ -221,7 +221,8 @@ impl History {
         let before = self.counts.remove(&app).unwrap_or_default();
         // A replica with `each` has no count, and goes only with its service.
         let is_removed = |it: &ReplicaId| {
-            let was_counted = before.get(&it.service).is_some_and(|count| it.index < *count);
+            let was_counted = before.get(&it.service).is_some_and(|count| it.index < *count)
+                || services.iter().any(|service| service.name == it.service && service.spec.each().is_none());
             counts.get(&it.service).is_none_or(|count| was_counted && it.index >= *count)
         };
         let removed = self.assignments.iter_mut().filter(|(it, _)| it.app == app && is_removed(it));
