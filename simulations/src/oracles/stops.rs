@@ -40,7 +40,7 @@ impl Stops {
             Observation::LeadMessage { host, message } => {
                 for (replica, token) in stopped_by(message) {
                     if self.ordered.insert((replica.clone(), token)) {
-                        check_order(evidence, host, &replica, token)?;
+                        check_order(evidence, &self.ordered, host, &replica, token)?;
                     }
                 }
                 Ok(())
@@ -58,6 +58,7 @@ impl Stops {
 
 fn check_order(
     evidence: &Evidence<'_, impl Scene>,
+    ordered: &BTreeSet<(ReplicaId, Token)>,
     leader: usize,
     replica: &ReplicaId,
     token: Token,
@@ -85,11 +86,13 @@ fn check_order(
         // A leader that had no copy has taken the newest version without a permission.
         || (history.is_given_up(host, copy)
             && mandate.is_some_and(|it| it.spec.generation > copy.spec.generation));
-    // An update that is not ready is abandoned if its predecessor's node is drained or lost.
+    // An update that is not ready is abandoned if its predecessor is drained, lost or evicted.
     let holds_up_drain = processes()
         .any(|(host, it)| it.workload.token < token && history.was_node_drained(host, &it.workload));
     let is_out = |other| history.is_given_up(other, copy) || history.was_node_drained(other, copy);
-    let holds_up_failover = scene.neighbours(host).any(is_out);
+    let kept = history.predecessor(replica, token).filter(|old| !ordered.contains(&(replica.clone(), *old)));
+    let is_evicted = kept.is_some_and(|old| processes().all(|(_, it)| it.workload.token != old));
+    let holds_up_failover = is_evicted || scene.neighbours(host).any(is_out);
     let is_abandoned =
         !process.serves(replica) && (holds_up_drain || (holds_up_failover && is_broken(&copy.spec)));
     let causes =
