@@ -74,7 +74,7 @@ pub(super) fn give(
             return plan(world, &target);
         }
         Order::Reapply => return reapply(world, target),
-        Order::Restart => return restart(world, &target),
+        Order::Restart => return restart(world, &target, None),
         Order::Run => return run_jobs(world, &target),
         Order::Delete => return delete(world, &target),
         Order::ChangeSettings | Order::Scale => generator.edit(order, &mut target.manifest, world.rng()),
@@ -170,9 +170,13 @@ fn plan(world: &mut impl Environment, target: &Target) -> Result<Effect, Violati
     Ok(Effect::Given)
 }
 
-fn restart(world: &mut impl Environment, target: &Target) -> Result<Effect, Violation> {
+fn restart(
+    world: &mut impl Environment,
+    target: &Target,
+    only: Option<Vec<ServiceName>>,
+) -> Result<Effect, Violation> {
     let Some(app) = target.stored(world) else { return Ok(Effect::Void) };
-    let renew: Vec<ServiceName> = app.spec.services.iter().map(|service| service.name.clone()).collect();
+    let renew = only.unwrap_or_else(|| app.spec.services.iter().map(|it| it.name.clone()).collect());
     let generation = app.generation;
     world.shared().oracles.runs.note_restart(target.uid, generation);
     world.apply_target(target, &renew)
@@ -230,27 +234,22 @@ pub(crate) fn take_over(world: &mut impl Environment, home: usize, app: App) -> 
 
 /// Takes bad versions and misspelt selectors back, and retries a rollout that faults or a missing claim have stopped.
 pub(crate) fn fix_mistakes(world: &mut impl Environment) -> Result<(), Violation> {
-    let is_stopped = |(home, uid, app): &(usize, AppUid, &App)| {
-        let setup = world.setup();
+    let stopped = world.owned_apps().find_map(|owned @ (home, uid, app)| {
+        let (setup, services) = (world.setup(), &app.spec.services);
+        let has_flapped = setup.generator.flaps && setup.crashed.contains(&uid);
+        let had_bad_luck = (setup.weather != Weather::Calm || services.iter().any(|it| has_claim(&it.spec)))
+            && !services.iter().any(generator::is_mistaken);
         let is_stopped = |progress: Progress| {
-            let has_flapped = setup.generator.flaps && setup.crashed.contains(uid);
-            let has_stalled = progress.waits.values().any(|it| *it == RolloutWait::Retry);
-            (has_flapped && progress.rollout.is_some_and(|it| it.phase == RolloutPhase::Stopped))
-                || (has_stalled
-                    && (setup.weather != Weather::Calm
-                        || app.spec.services.iter().any(|it| has_claim(&it.spec)))
-                    && !app.spec.services.iter().any(generator::is_mistaken))
+            (had_bad_luck && progress.waits.values().any(|it| *it == RolloutWait::Retry))
+                || (has_flapped && progress.rollout.is_some_and(|it| it.phase == RolloutPhase::Stopped))
         };
-        app.spec
-            .services
-            .iter()
-            .filter_map(|it| Some(world.home_at(*home)?.progress(*uid, &it.name)))
-            .any(is_stopped)
-    };
-    let stopped = world.owned_apps().find(is_stopped).map(Target::of);
-    if let Some(target) = stopped.filter(|target| world.is_home_idle(target.home)) {
+        let home = world.home_at(home)?;
+        let names = services.iter().map(|it| &it.name).filter(|it| is_stopped(home.progress(uid, it)));
+        Some(Vec::from_iter(names.cloned())).filter(|it| !it.is_empty()).map(|it| (Target::of(owned), it))
+    });
+    if let Some((target, services)) = stopped.filter(|(target, _)| world.is_home_idle(target.home)) {
         world.shared().setup.crashed.remove(&target.uid);
-        restart(world, &target)?;
+        restart(world, &target, Some(services))?;
     }
     let mistaken = world.owned_apps().filter(|(home, _, app)| {
         !app.deleting && world.is_home_idle(*home) && app.spec.services.iter().any(generator::is_mistaken)
