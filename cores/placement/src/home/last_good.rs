@@ -128,6 +128,7 @@ pub(super) fn records_before(app: &App, next: &AppSpec) -> Vec<HomeRecord> {
             app.mandates_of(&present.name).any(|(_, held)| match held.reported_generation() {
                 Some(generation) => {
                     held.readiness.has_served()
+                        && generation <= app.generation
                         && held.rolling.is_none()
                         && app.is_up_to_date_in(present, &held.cluster, generation)
                 }

@@ -279,3 +279,17 @@ fn change_to_one_replica_per_source_is_refused_only_if_it_would_skip_waves() {
         assert_eq!(matches!(outcome, Err(ApplyError::SkipsWaves { .. })), is_refused, "{outcome:?}");
     }
 }
+
+#[test]
+fn copy_of_a_former_homes_later_version_does_not_prove_the_present_one() {
+    for (reported, is_proven) in [(1, true), (5, false)] {
+        let mut fixture = Fixture::placed(1);
+        fixture.report_accepted(fixture.holder(0), 0, reported);
+        fixture.apply(AppSpec { manifest_json: staged(2, "waves: [1]").manifest_json, ..app(1, 200) });
+        let app = fixture.home.apps().next().unwrap().1;
+        assert_eq!(
+            (app.last_complete.is_some(), app.last_good_versions().count() == 1),
+            (is_proven, is_proven)
+        );
+    }
+}

@@ -215,6 +215,10 @@ impl Home {
 
     /// Returns `true` if the newest generation serves somewhere, or no replica is wanted.
     fn has_serving_copy(&self, app: &App, service: &ServiceSpec) -> bool {
+        // Copies of a version that only a former home had prove nothing about this one.
+        if app.mandates_of(&service.name).any(|(_, held)| held.reported_generation() > Some(app.generation)) {
+            return false;
+        }
         // Scaling down to nothing, or to clusters whose overrides spare them, proves nothing about a version.
         let has_last_good = app.last_good.contains_key(service.name.as_str());
         let is_interrupted = has_last_good && app.generation > service.spec.generation;
