@@ -207,7 +207,7 @@ fn is_volatile(path: &Path) -> bool {
 /// The recall of a replica that has written data in its cluster. Its key in the journal is `SERVICE/INDEX`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RecalledWithData {
-    /// The number of the recalled assignment.
+    /// The highest number of an assignment that was given or skipped by then. A later assignment ends the recall.
     #[prost(uint64, tag = "1")]
     pub mandate: u64,
 }

@@ -278,6 +278,7 @@ impl Home {
         if let Some(app) = self.apps.get_mut(&app) {
             app.epoch = epoch;
             app.former_home = Some(former);
+            app.renumber_recalls(MANDATE_IDS_SKIPPED);
             for entry in app.replicas.values_mut() {
                 // `last_cluster` is set if the replica has ever had a mandate.
                 if entry.last_cluster.is_some() {

@@ -68,6 +68,11 @@ fn data_in(spec: &WorkloadSpec, is_meant: impl Fn(&Source) -> bool) -> Option<Lo
     WorkloadSpec { pod_spec_json: pod.to_string(), ..spec.clone() }.local_data()
 }
 
+fn recall_with_data((service, index): &Key, mandate: MandateId) -> ExtensionChange {
+    let extension = Extension::of(&RecalledWithData { mandate: mandate.0 });
+    ExtensionChange::Set { key: format!("{service}/{index}"), extension }
+}
+
 /// A home's knowledge of the cluster that has a replica's data.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) enum DataCluster {
@@ -182,6 +187,15 @@ impl App {
         recall
             .zip(self.replicas.get(key))
             .is_some_and(|(recall, entry)| entry.is_last(MandateId(recall.mandate)) && entry.lost.is_empty())
+    }
+
+    /// Keeps the recalls with data in force while an adopter skips assignment numbers.
+    pub(super) fn renumber_recalls(&mut self, skipped: u64) {
+        let recalled = self.replicas.iter().filter(|(key, _)| self.was_recalled_with_data(key));
+        let numbers = recalled.map(|(key, entry)| (key, entry.next_mandate.saturating_add(skipped) - 1));
+        for change in Vec::from_iter(numbers.map(|(key, last)| recall_with_data(key, MandateId(last)))) {
+            self.extensions.apply(&change);
+        }
     }
 
     /// Counts the replicas that have no copy, because they cannot start where their data is.
@@ -321,9 +335,9 @@ impl Home {
         let may_have_data =
             entry.data == DataCluster::Unknown && service.is_some_and(ServiceSpec::stays_with_data);
         if may_have_data || entry.has_data_in(&held.cluster) {
-            let extension = Extension::of(&RecalledWithData { mandate: mandate.0 });
-            let change =
-                ExtensionChange::Set { key: format!("{}/{}", replica.service, replica.index), extension };
+            // An adopter has skipped numbers since that of an inherited assignment.
+            let last = MandateId(entry.next_mandate.saturating_sub(1));
+            let change = recall_with_data(&(replica.service.clone(), replica.index), last);
             self.record(HomeRecord::Extended { app: Some(replica.app), change }, out);
         }
     }

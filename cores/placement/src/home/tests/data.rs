@@ -434,3 +434,25 @@ fn restarted_home_knows_the_data_of_a_replica_that_was_given_back_without_volume
     fixture.apply(with_claim(1, DataPolicy::Stay));
     assert_eq!(fixture.data_cluster_after_restart(), Some(cluster(EAST)));
 }
+
+#[test]
+fn recalled_replica_waits_for_the_cluster_of_its_data_before_and_after_an_adoption() {
+    let adopt = |old: Fixture| {
+        let (app, epoch) = (AppUid(1), old.home.app(AppUid(1)).unwrap().epoch);
+        let records = crate::home::AppRecords(old.home.records_of(app)).into_backup().unwrap();
+        Fixture::from_journal(vec![HomeRecord::Adopted { app, epoch, former: MemberId(77), records }])
+    };
+    let recall = |mut fixture: Fixture| {
+        fixture.bid_for_a_while(Sent::new());
+        fixture.apply(with_claim(0, DataPolicy::Stay));
+        fixture.return_mandate(EAST, 0);
+        fixture
+    };
+    let serving = || Fixture::with_data(DataPolicy::Stay);
+    for adopter in [adopt(recall(serving())), recall(adopt(serving()))] {
+        assert!(adopter.held().is_none());
+        assert_eq!(adopter.data_cluster_after_restart(), Some(cluster(EAST)));
+        let compacted = Fixture::from_journal(adopter.home.snapshot());
+        assert_eq!(compacted.data_cluster_after_restart(), Some(cluster(EAST)));
+    }
+}
