@@ -79,3 +79,20 @@ fn old_copy_that_is_lost_with_its_node_is_replaced_in_its_version() {
         fleet.run_until(|fleet| fleet.progress().current == 1);
     }
 }
+
+#[test]
+fn scaling_down_keeps_a_serving_copy_while_the_rejected_replica_changes_clusters() {
+    let mut fleet = Fleet::new(2, 1);
+    fleet.uses_host_network = true;
+    fleet.apply("v1", "replicas: 2");
+    fleet.run(30);
+    fleet.apply("rejected", "replicas: 2");
+    fleet.run_until(|fleet| !fleet.touched("rejected").is_empty());
+    fleet.apply("rejected", "replicas: 1");
+    for _ in 0..30 {
+        fleet.run(2);
+        let copies = (0..2).flat_map(|site| fleet.images_on(site, 0)).filter(|image| *image == "v1").count();
+        let starting = fleet.starts.iter().filter(|it| it.image == "v1" && it.second == fleet.second).count();
+        assert!(copies > starting, "nothing serves at {}: {:?}", fleet.second, fleet.starts);
+    }
+}

@@ -7,7 +7,7 @@ use codeco_protocol::ids::ServiceName;
 use codeco_protocol::messages::{DrainOutlook, RunPhase};
 use codeco_protocol::workload::PartitionPolicy;
 
-use super::{App, Home, HomeMandate, ServiceSpec};
+use super::{App, Home, HomeMandate, HomeReplica, ServiceSpec};
 use crate::rules::Rule;
 
 /// The fitness of a surplus replica as a cover, the best first.
@@ -112,8 +112,15 @@ impl Home {
         }
         let Some(fitness) = self.as_cover(app, service, held) else { return false };
         let count = app.counted(service);
-        let remaining = app.mandates_of(name).take_while(|(key, _)| key.1 < count);
-        let broken = remaining.filter(|(_, held)| app.is_broken_by_rollout(service, held)).count();
+        let remaining = app.entries(name).take_while(|(index, _)| *index < count);
+        let is_broken = |(index, entry): &(u32, &HomeReplica)| {
+            let held = entry.mandate.as_ref();
+            // A rejected replica passes from cluster to cluster, so no assignment shows all that.
+            let is_rejected = app.rejection_of(&(name.clone(), *index)).is_some();
+            (is_rejected && held.is_none_or(|held| !self.is_serving(held)))
+                || held.is_some_and(|held| app.is_broken_by_rollout(service, held))
+        };
+        let broken = remaining.filter(is_broken).count();
         let surplus = app.mandates_of(name).skip_while(|(key, _)| key.1 < count);
         let covers = surplus.filter_map(|(key, held)| Some((self.as_cover(app, service, held)?, key.1)));
         covers.filter(|other| *other < (fitness, *index)).take(broken).count() < broken
