@@ -21,6 +21,7 @@ use super::transfer::MOVE_TIMEOUT;
 use super::waits::WaitReason;
 use super::{Cause, Lead, LeadOutput, Mandate, Member};
 use crate::node_sharing::NodeSharing;
+use crate::presence::Seen;
 use crate::ranking::score;
 use crate::rules::attempt::{Placement, Stage};
 
@@ -422,11 +423,14 @@ impl Lead {
         self.members.values().any(|member| !member.lost && member.reported.is_none())
     }
 
-    /// Returns the phase that the home is told. A server on a lost node keeps its place until its lease has ended, but
-    /// must count against the disruption budget.
+    /// Returns the phase that the home is told. A `fence` server on a silent node keeps its place until its lease has
+    /// ended, but must count against the disruption budget.
     pub(super) fn reported_run(&self, m: &Mandate) -> RunPhase {
-        let node = m.stage.placement().and_then(|copy| self.members.get(&copy.node));
-        let is_lost = node.is_some_and(|node| node.lost) && m.placed.job.is_none();
+        let is_silent = |copy: Placement| {
+            self.members.get(&copy.node).is_some_and(|node| node.lost)
+                || (m.placed.fenced && self.presence.of(copy.node) == Some(Seen::Silent))
+        };
+        let is_lost = m.stage.placement().is_some_and(is_silent) && m.placed.job.is_none();
         if is_lost && m.placed.run == RunPhase::Ready { RunPhase::Waiting } else { m.placed.run }
     }
 

@@ -71,6 +71,13 @@ impl LeadOutput {
 
 impl Lead {
     pub(crate) fn set_presence(&mut self, presence: Presence) {
+        let is_silent = |node: &&NodeId| presence.of(**node) == Some(Seen::Silent);
+        let silent: Vec<&NodeId> = self.members.keys().filter(is_silent).collect();
+        // Their homes must hear of the copies that stay on such a node until its lease has ended.
+        if silent.iter().any(|node| self.presence.of(**node) != Some(Seen::Silent)) {
+            self.mandates
+                .wake_matching(|m| m.stage.placement().is_some_and(|copy| silent.contains(&&copy.node)));
+        }
         self.presence = presence;
     }
 

@@ -211,3 +211,12 @@ fn run_that_returns_during_a_takeover_is_adopted_and_not_repeated_beside_itself(
     assert_eq!(find_reserve(&sent), None);
     assert_eq!(harness.stage().placement().map(|copy| copy.token), Some(token));
 }
+
+#[test]
+fn fence_copy_on_a_suspected_node_is_reported_as_unavailable_without_a_failover_time() {
+    let (mut harness, _) = serving(fence(1));
+    for (seen, run) in [(Some(Seen::Silent), RunPhase::Waiting), (None, RunPhase::Ready)] {
+        harness.lead.set_presence(Presence::new(REST_INTERVAL, seen.map(|seen| (N1, seen))));
+        assert_eq!(reports(&harness.feed(LeadInput::Tick)), [(run, DrainOutlook::NotDraining)]);
+    }
+}
