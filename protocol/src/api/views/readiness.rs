@@ -30,11 +30,18 @@ impl ReplicaView {
         self.mandate.is_none() && self.token.is_some()
     }
 
-    /// Returns the replica's name, phase and message as a clause.
+    /// Returns the replica's name, state and message as a clause.
     #[must_use]
     pub fn clause(&self) -> String {
         let why = if self.message.is_empty() { String::new() } else { format!(": {}", self.message) };
-        format!("{}-{} is {:?}{why}", self.service, self.index, self.phase)
+        // The reason of a ready copy is that of the next one beside it.
+        let state = match self.reason.filter(|_| !self.ready && self.phase != ReplicaPhase::Failed) {
+            Some(StatusReason::CrashLoop) => "is crash-looping".to_owned(),
+            Some(StatusReason::CannotStart) => "cannot start".to_owned(),
+            Some(StatusReason::ImageUnavailable) => "cannot pull its image".to_owned(),
+            _ => format!("is {:?}", self.phase),
+        };
+        format!("{}-{} {state}{why}", self.service, self.index)
     }
 }
 
