@@ -203,6 +203,8 @@ pub mod numbers {
         NEXT_COPY = 1305;
         /// Kind of record of an application in a list for another member: [`crate::workload::UnplacedReplicas`].
         UNPLACED_REPLICAS = 1306;
+        /// Field of an offer, and kind of record of an assignment at its leader: [`crate::workload::FallbackVersion`].
+        FALLBACK_VERSION = 1307;
 
         /// Never given a meaning, so that tests can play a later version.
         UNASSIGNED = 65535;

@@ -245,6 +245,51 @@ impl crate::extension::Content for LastGoodVersion {
     const NUMBER: u16 = crate::extension::numbers::LAST_GOOD_VERSION;
 }
 
+/// The last good version of a replica whose update has stalled, for a failover without its home.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+#[prost(skip_debug)]
+pub struct FallbackVersion {
+    /// The generation that has stalled.
+    #[prost(uint64, tag = "1")]
+    pub failed_generation: u64,
+    /// The last good generation.
+    #[prost(uint64, tag = "2")]
+    pub generation: u64,
+    /// Its specification without the in-place parts, and its node selector. It may contain passwords.
+    #[prost(bytes = "vec", tag = "3")]
+    contents: Vec<u8>,
+}
+
+impl FallbackVersion {
+    /// Returns the fallback from `failed_generation` to `spec`.
+    #[must_use]
+    pub fn new(failed_generation: u64, spec: WorkloadSpec, node_selector: &[(String, String)]) -> Self {
+        let (generation, contents) = (spec.generation, (spec.without_in_place_parts(), node_selector));
+        let contents = bincode::encode_to_vec(contents, bincode::config::standard()).unwrap_or_default();
+        Self { failed_generation, generation, contents }
+    }
+
+    /// Returns the specification and the node selector; `None` if they are damaged.
+    #[must_use]
+    pub fn contents(&self) -> Option<(WorkloadSpec, Vec<(String, String)>)> {
+        let config = bincode::config::standard().with_limit::<{ crate::wire::MESSAGE_LEN_MAX }>();
+        let ((spec, node_selector), _): ((WorkloadSpec, _), _) =
+            bincode::decode_from_slice(&self.contents, config).ok()?;
+        (spec.generation == self.generation && self.generation < self.failed_generation)
+            .then_some((spec, node_selector))
+    }
+}
+
+impl std::fmt::Debug for FallbackVersion {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("FallbackVersion").field("generation", &self.generation).finish_non_exhaustive()
+    }
+}
+
+impl crate::extension::Content for FallbackVersion {
+    const NUMBER: u16 = crate::extension::numbers::FALLBACK_VERSION;
+}
+
 /// The manifest that an automatic rollback would restore. Backups lack the history, so adopters need this.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 #[prost(skip_debug)]

@@ -27,6 +27,7 @@ const FIELDS: &[u16] = &[
     numbers::AFTER_RUN,
     numbers::WAITS_FOR,
     numbers::LAST_REJECTION,
+    numbers::FALLBACK_VERSION,
     numbers::NEEDED_CLAIMS,
     numbers::NEEDED_PORTS,
     numbers::PROMISES,

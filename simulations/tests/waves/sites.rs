@@ -162,14 +162,19 @@ impl Fleet {
 
     /// Starts a site from its journals, under a new term.
     pub(super) fn switch_on(&mut self, number: usize) {
+        self.elect_leader(number);
+        (0..self.sites[number].nodes.len()).for_each(|node| self.switch_node_on(number, node));
+    }
+
+    /// Starts a site's leader from its journal, under a new term.
+    pub(super) fn elect_leader(&mut self, number: usize) {
         let site = &mut self.sites[number];
         let config = LeadConfig::new(id(number, 0), site.name.clone(), lease());
         site.lead = Some(Lead::recover(config, &site.journal));
         site.term = site.term.next_for(id(number, 0));
-        let (term, nodes) = (site.term, site.nodes.len());
+        let term = site.term;
         self.feed_lead(number, LeadInput::OwnLease(BootTime(u64::MAX)));
         self.feed_lead(number, LeadInput::StartTerm(term));
-        (0..nodes).for_each(|node| self.switch_node_on(number, node));
     }
 
     /// Starts a node from its journal. Its labels are its name and `camera=front`.

@@ -205,3 +205,38 @@ fn each_rule_is_needed() {
         (StuckUpdateBlocksNoDrain, cluster_with_good_copies_can_be_drained),
     ]);
 }
+
+#[test]
+fn site_without_its_home_replaces_the_lost_old_copy_in_the_last_good_version() {
+    for (image, has_new_leader) in [("hang", false), ("hang", true), ("rejected", false), ("rejected", true)]
+    {
+        let mut fleet = Fleet::new(1, 3);
+        fleet.uses_host_network = true;
+        fleet.apply("v1", "");
+        fleet.run(30);
+        fleet.apply(image, "");
+        fleet.run(30);
+        fleet.sites[0].is_cut_off = true;
+        let node = (0..3).find(|node| fleet.images_on(0, *node) == ["v1"]).unwrap();
+        fleet.switch_node_off(0, node);
+        if has_new_leader {
+            fleet.elect_leader(0);
+        }
+        fleet.run_until(|fleet| count(fleet, "v1") == 1);
+
+        // The home returns while the copy is still starting.
+        fleet.sites[0].is_cut_off = false;
+        let starts = |fleet: &Fleet| fleet.starts.iter().filter(|start| start.image == "v1").count();
+        fleet.run(60);
+        assert_eq!((count(&fleet, "v1"), starts(&fleet)), (1, 2), "{image}, new leader: {has_new_leader}");
+        fleet.apply("v2", "");
+        fleet.run_until(|fleet| count(fleet, "v2") == 1 && count(fleet, "v1") == 0);
+    }
+}
+
+#[test]
+fn copy_that_was_stopped_for_a_slow_successor_does_not_come_back() {
+    let mut fleet = stalled(1, 1, "replicas: 1");
+    fleet.run(60);
+    assert_eq!((count(&fleet, "hang"), fleet.starts.len()), (1, 2));
+}

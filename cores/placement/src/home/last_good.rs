@@ -10,7 +10,9 @@ use std::ops::Bound;
 use codeco_protocol::extension::{Extension, numbers};
 use codeco_protocol::ids::{AppUid, ClusterName, ServiceName};
 use codeco_protocol::units::BootTime;
-use codeco_protocol::workload::{FailedRollout, LastGoodVersion, WorkloadSpec};
+use codeco_protocol::workload::{
+    FailedRollout, FallbackVersion, LastGoodVersion, PartitionPolicy, WorkloadSpec,
+};
 
 use super::overrides::Overrides;
 use super::{App, AppSpec, Home, HomeMandate, HomeOutput, HomeRecord, KEEP_VERSION, ServiceSpec};
@@ -221,6 +223,23 @@ impl Home {
         }
         let facts = self.clusters.get(&held.cluster)?;
         app.last_good_for(key, &held.cluster).filter(|good| facts.suits(&good.service))
+    }
+
+    /// Returns the version with which a leader replaces the old copy of a stalled update if that copy is lost.
+    pub(super) fn fallback(&self, app: &App, key: &Key, held: &HomeMandate) -> Option<FallbackVersion> {
+        let newest = app.service(&key.0).filter(|it| app.has_failed_version(it))?;
+        let failed = newest.spec.generation;
+        let may_have_failed_version = held.rolling.is_some_and(|pick| pick.generation == failed)
+            || held.reported_generation() == Some(failed)
+            || app.rejection_of(key).is_some();
+        // A `fence` copy never serves beside its successor.
+        if !may_have_failed_version || newest.spec.partition == PartitionPolicy::Fence {
+            return None;
+        }
+        let facts = self.clusters.get(&held.cluster)?;
+        let good = app.last_good_for(key, &held.cluster).filter(|good| facts.suits(&good.service))?;
+        let spec = app.spec_for_offer(newest, key, &held.cluster, good.workload_in(&held.cluster, newest));
+        Some(FallbackVersion::new(failed, spec, &app.selector(&good.service, key.1)))
     }
 
     /// Returns the version for which a replica without an assignment asks a cluster, in place of the newest one. While

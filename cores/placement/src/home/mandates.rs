@@ -7,7 +7,7 @@
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::demands::PlaceRules;
 use codeco_protocol::extension::Extensions;
-use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
+use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::in_place::{InPlaceDigest, InPlaceVersion};
 use codeco_protocol::messages::{
     ControlMessage, DrainOutlook, LastRejection, Refusal, Rollback, RunPhase, WaitsFor,
@@ -16,12 +16,13 @@ use codeco_protocol::scaling::RangeReport;
 use codeco_protocol::sources::WithoutSource;
 use codeco_protocol::token::{MandateId, Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
-use codeco_protocol::workload::WorkloadSpec;
+use codeco_protocol::wire::MESSAGE_LEN_MAX;
+use codeco_protocol::workload::{FallbackVersion, WorkloadSpec};
 
 use super::pacing::ASK_AGAIN;
 use super::sites::Decline;
 use super::unknown_mandates::ReportedMandate;
-use super::{ClusterFacts, Home, HomeNote, HomeOutput, HomeRecord};
+use super::{App, ClusterFacts, Home, HomeNote, HomeOutput, HomeRecord, ServiceSpec};
 use crate::lead::is_available;
 
 /// Interval for repeating an offer while waiting for an answer, or for a copy to become ready.
@@ -55,6 +56,41 @@ pub(super) struct AcceptedReport {
     pub(super) range: Option<RangeReport>,
     pub(super) in_place: Option<InPlaceVersion>,
     pub(super) in_place_digest: Option<InPlaceDigest>,
+}
+
+/// Adds its fields to an offer, and the fallback too if that leaves ample room in a batch.
+fn with_fields_of_offer(
+    offer: ControlMessage,
+    fields: Extensions,
+    fallback: Option<FallbackVersion>,
+) -> ControlMessage {
+    let with_fallback = fallback.and_then(|fallback| {
+        let mut fields = fields.clone();
+        fields.set(&fallback).ok()?;
+        let message = offer.clone().with_fields(fields);
+        let length = bincode::encode_to_vec(&message, bincode::config::standard()).ok()?.len();
+        (length <= MESSAGE_LEN_MAX / 2).then_some(message)
+    });
+    with_fallback.unwrap_or_else(|| offer.with_fields(fields))
+}
+
+impl App {
+    /// Returns a version of `service` as one replica gets it.
+    pub(super) fn spec_for_offer(
+        &self,
+        service: &ServiceSpec,
+        key: &(ServiceName, u32),
+        cluster: &ClusterName,
+        workload: WorkloadSpec,
+    ) -> WorkloadSpec {
+        let mut spec = workload.for_replica(key.1);
+        let pinned_node = self.replicas.get(key).and_then(|entry| entry.pin.as_ref()?.target().1);
+        spec.choose_values(cluster.as_str(), pinned_node.map(NodeName::as_str));
+        self.pin_to_source(key, &mut spec);
+        spec.set_max_unavailable(service.max_unavailable);
+        spec.set_channels(&service.name, &self.spec.context.channels);
+        spec
+    }
 }
 
 impl Home {
@@ -237,14 +273,8 @@ impl Home {
             let generation = self.offered_generation(app, service, replica);
             (service, WorkloadSpec { generation, ..app.workload_in(service, &cluster) })
         };
-        let mut spec = workload.for_replica(replica.index);
-        // The node that the replica is pinned to, if any.
-        let node =
-            app.replica(&replica.service, replica.index).and_then(|entry| entry.pin.as_ref()?.target().1);
-        spec.choose_values(cluster.as_str(), node.map(NodeName::as_str));
-        app.pin_to_source(&key, &mut spec);
-        spec.set_max_unavailable(service.max_unavailable);
-        spec.set_channels(&service.name, &app.spec.context.channels);
+        let mut spec = app.spec_for_offer(service, &key, &cluster, workload);
+        let fallback = current.filter(|_| stand_in.is_none()).and_then(|held| self.fallback(app, &key, held));
         if let Some((returned_with, checkpoint)) =
             app.replica(&replica.service, replica.index).and_then(|r| r.checkpoint.clone())
         {
@@ -298,8 +328,7 @@ impl Home {
         }
         #[cfg(debug_assertions)]
         self.check_offer(&message);
-        let message = message.with_fields(fields);
-        out.push(HomeOutput::Send { to: lead, message });
+        out.push(HomeOutput::Send { to: lead, message: with_fields_of_offer(message, fields, fallback) });
     }
 
     /// Frees a replica for another cluster, if the model-checked mandate rule allows it.

@@ -24,6 +24,7 @@ mod data;
 mod departures;
 mod failed_filters;
 mod failover;
+mod fallback;
 mod fleet_rules;
 mod following;
 mod forget;
@@ -473,6 +474,7 @@ impl Lead {
                     // An offer stays correct without the field, so one that cannot be read counts as absent.
                     rollback: fields.get().unwrap_or_default(),
                     range: fields.get().unwrap_or_default(),
+                    fallback: fields.get().unwrap_or_default(),
                     // An unreadable digest must match nothing, because the offer is incomplete.
                     omitted_parts: fields.get().unwrap_or_else(|_| Some(Default::default())),
                 };
@@ -526,6 +528,7 @@ impl Lead {
             self.track_draining_nodes(now);
             self.expire_preemptions(now);
             self.replace_due_copies(now, out);
+            self.use_fallbacks(now, out);
             self.question_pullers(now, out);
             self.follow_sources(now, out);
             self.advance_transfers(now, out);
@@ -541,6 +544,7 @@ impl Lead {
             self.close_outgoing(now, out);
             self.report_changes(now, out);
         } else if self.awaits_only_leases() {
+            self.use_fallbacks(now, out);
             self.place_all(now, out);
             self.report_changes(now, out);
         }

@@ -4,11 +4,13 @@ use codeco_protocol::demands::PlaceRules;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::ids::{MemberId, ReplicaId};
 use codeco_protocol::in_place::InPlaceDigest;
-use codeco_protocol::messages::{AppContext, ControlMessage, Refusal, ReplacePolicy, Rollback, RunPhase};
+use codeco_protocol::messages::{
+    AppContext, ControlMessage, DrainOutlook, Refusal, ReplacePolicy, Rollback, RunPhase,
+};
 use codeco_protocol::scaling::RangeTerms;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::BootTime;
-use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
+use codeco_protocol::workload::{FallbackVersion, PartitionPolicy, WorkloadSpec};
 
 use super::ordered_runs::only_orders_runs;
 use super::replace::HomeReport;
@@ -32,6 +34,7 @@ pub(super) struct Offer {
     pub(super) rollback: Option<Rollback>,
     pub(super) range: Option<RangeTerms>,
     pub(super) omitted_parts: Option<InPlaceDigest>,
+    pub(super) fallback: Option<FallbackVersion>,
 }
 
 impl Offer {
@@ -108,8 +111,10 @@ impl Lead {
                 self.merge_in_place_parts(&mut offer, out);
                 self.follow_terms(now, &offer, out);
                 self.abandon_update(now, &offer, out);
+                let (replica, fallback) = (offer.replica.clone(), offer.fallback.clone());
                 let offer = self.follow_rollback(now, offer, out);
                 self.handle_repeated_offer(now, offer, out);
+                self.note_fallback(&replica, fallback.as_ref(), out);
             }
             // A home gives a cluster a new mandate only after the last one was handed back, so this cluster's
             // disks must have been rolled back.
@@ -238,6 +243,7 @@ impl Lead {
         let must_keep_version = mandate.is_committing_a_run()
             || is_committing_sources
             || is_untried
+            || mandate.is_falling_back(&offer)
             || ((has_copy || replaces_lost_copy) && !is_permitted);
         let takes_new_spec = offer.spec.generation > mandate.spec.generation && !must_keep_version;
         // Drop a reservation for the older specification first, or it would count against the uplink
@@ -313,11 +319,9 @@ impl Lead {
             // The Commit is being repeated to check that the copy still exists.
             (Stage::Committing(p), Some(last_report)) if last_report.token == p.token => last_report,
             // The copy last reported is gone.
-            (_, Some(last_report)) => HomeReport {
-                run: RunPhase::Waiting,
-                leaving: self.outlook_without_copy(replica, m),
-                ..last_report
-            },
+            (_, Some(last_report)) => {
+                HomeReport { run: RunPhase::Waiting, leaving: DrainOutlook::NotDraining, ..last_report }
+            }
             (_, None) => return,
         };
         let (home, mandate) = (m.home.owner, m.mandate);

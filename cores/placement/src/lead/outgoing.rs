@@ -49,6 +49,10 @@ impl OutgoingCopy {
     pub(super) fn channels(&self) -> &[ChannelSpec] {
         &self.channels
     }
+
+    pub(super) fn was_told_to_stop(&self) -> bool {
+        self.next_close > self.since
+    }
 }
 
 impl Lead {

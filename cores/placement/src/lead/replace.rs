@@ -344,7 +344,7 @@ impl Lead {
     pub(super) fn leaving_status(&self, now: BootTime, replica: &ReplicaId) -> DrainOutlook {
         let Some(m) = self.mandates.get(replica) else { return DrainOutlook::NotDraining };
         let Some(p) = m.stage.placement() else { return DrainOutlook::NotDraining };
-        if self.does_update_hold_up_drain(replica, m) || self.lacks_serving_predecessor(replica, m) {
+        if self.does_update_hold_up_drain(replica, m) || m.lacks_serving_predecessor() {
             return DrainOutlook::MovableInCluster;
         }
         let (must_leave, outdated) = (self.must_leave_node(replica), m.is_outdated());
@@ -380,31 +380,6 @@ impl Lead {
         !is_available(m.placed.run)
             && m.change.outgoing.as_ref().is_none_or(|old| old.generation < m.placed.generation)
             && self.owed.iter().any(|(node, copies)| copies.contains_key(replica) && is_draining(node))
-    }
-
-    /// Returns the drain outlook of a replica that is between two attempts.
-    pub(super) fn outlook_without_copy(&self, replica: &ReplicaId, m: &Mandate) -> DrainOutlook {
-        if self.lacks_serving_predecessor(replica, m) {
-            DrainOutlook::MovableInCluster
-        } else {
-            DrainOutlook::NotDraining
-        }
-    }
-
-    /// Returns `true` if the next copy is unready or rejected, and the one that served in its place is lost. The home
-    /// hears of this as of a drain, and then restores the last good version if the update has failed.
-    pub(super) fn lacks_serving_predecessor(&self, replica: &ReplicaId, m: &Mandate) -> bool {
-        let is_successor = |copy: Placement| m.change.lost_predecessor_of == Some(copy.token);
-        let is_rejected =
-            m.search.last_rejection.as_ref().is_some_and(|it| it.generation == m.spec.generation);
-        // Each try of a rejected version is another copy, so no token tells of the loss.
-        let has_only_lost_copy = || {
-            m.change.outgoing.is_none()
-                && self.has_owed_autonomous_copy(replica)
-                && !self.has_running_owed_copy(replica)
-        };
-        !is_available(m.placed.run)
-            && (m.stage.placement().is_some_and(is_successor) || (is_rejected && has_only_lost_copy()))
     }
 
     /// Notes the replacements whose predecessors were on a node that has just been lost.
@@ -537,6 +512,13 @@ impl Mandate {
         let node = self.stage.placement().map(|p| p.node);
         let leaves_regardless = self.placed.run == RunPhase::Leaving || self.change.preempt_until.is_some();
         leaves_regardless || node.is_some_and(|node| draining.contains(&node))
+    }
+
+    /// Returns `true` if the copy is not ready, and the one that served in its place is lost. The home hears of this as
+    /// of a drain, and then restores the last good version if the update has failed.
+    pub(super) fn lacks_serving_predecessor(&self) -> bool {
+        let is_successor = |copy: Placement| self.change.lost_predecessor_of == Some(copy.token);
+        !is_available(self.placed.run) && self.stage.placement().is_some_and(is_successor)
     }
 
     /// Returns `true` if the home's last report no longer describes this replica.

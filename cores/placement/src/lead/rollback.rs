@@ -73,40 +73,50 @@ impl Lead {
         offer
     }
 
-    /// Abandons a failed update that holds up a drain or a failover, if the home offers an earlier version.
+    /// Abandons a failed update that holds up a drain or a failover, if the home offers an earlier version for the
+    /// present copy. That copy is the unready new one, or the old one if nodes reject the new version.
     pub(super) fn abandon_update(&mut self, now: BootTime, offer: &Offer, out: &mut Vec<LeadOutput>) {
         let (replica, restored) = (&offer.replica, offer.spec.generation);
         let Some(m) = self.mandates.get(replica) else { return };
-        let (token, has_new_copy) = match m.stage {
-            Stage::Held(copy) => (Some(copy.token), restored < m.placed.generation),
-            Stage::Idle => (m.reporting.last_report.as_ref().map(|report| report.token), false),
-            Stage::Reserving(_) | Stage::Committing(_) | Stage::Closing(_) => return,
-        };
+        let Stage::Held(copy) = m.stage else { return };
+        let has_new_copy = restored < m.placed.generation;
         let newest = if has_new_copy { m.placed.generation } else { m.spec.generation };
-        if token.is_none() || offer.permission.1 != token || !(KEEP_VERSION + 1..newest).contains(&restored) {
+        if offer.permission.1 != Some(copy.token) || !(KEEP_VERSION + 1..newest).contains(&restored) {
             return;
         }
-        let is_lost = self.lacks_serving_predecessor(replica, m);
         let is_in_the_way = if has_new_copy {
             !is_available(m.placed.run) && self.leaving_status(now, replica) == DrainOutlook::MovableInCluster
-        } else if m.runs_generation(restored) {
-            m.search.last_rejection.is_some() && self.must_leave_node(replica)
         } else {
-            m.stage == Stage::Idle && is_lost
+            m.runs_generation(restored) && m.search.last_rejection.is_some() && self.must_leave_node(replica)
         };
-        if !is_in_the_way || self.rule_against_offer(offer).is_some() {
+        if is_in_the_way {
+            let cause = if m.lacks_serving_predecessor() { Cause::NodeLost } else { Cause::Drained };
+            self.go_back(now, offer, Rollback { restored, newest }, cause, out);
+        }
+    }
+
+    /// Gives up a failed version for the earlier one of `offer`, and replaces a copy of any other version for `cause`.
+    pub(super) fn go_back(
+        &mut self,
+        now: BootTime,
+        offer: &Offer,
+        rollback: Rollback,
+        cause: Cause,
+        out: &mut Vec<LeadOutput>,
+    ) {
+        if self.rule_against_offer(offer).is_some() {
             return;
         }
-        if let Some(m) = self.mandates.get_mut(replica) {
-            m.reporting.rollback = Some(Rollback { restored, newest });
+        if let Some(m) = self.mandates.get_mut(&offer.replica) {
+            m.reporting.rollback = Some(rollback);
         }
         self.restore_spec(now, offer, out);
-        let Some(m) = self.mandates.get_mut(replica) else { return };
-        // The rejections of the abandoned version say nothing against this one.
+        let Some(m) = self.mandates.get_mut(&offer.replica) else { return };
+        // The rejections of the failed version say nothing against this one.
         (m.search.rejections, m.search.next_try, m.search.unplaceable_reported) = (0, now, false);
         m.search.refused.clear();
-        if !m.runs_generation(restored) {
-            m.search.cause = if is_lost { Cause::NodeLost } else { Cause::Drained };
+        if !m.runs_generation(rollback.restored) {
+            m.search.cause = cause;
             m.stage.close();
             m.placed.next_send = now;
         }

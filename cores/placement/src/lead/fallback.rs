@@ -1,0 +1,125 @@
+//! The version that a leader falls back to without its home.
+//!
+//! While an update has stalled, the old copy serves but the assignment has only the failed version. So the home adds
+//! the last good version to its offers, and the leader journals it. If the old copy is lost, its replacement gets that
+//! version. A copy that was stopped for the update is not replaced in this way, because its successor may just be slow.
+
+use codeco_protocol::extension::{Extension, numbers};
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::messages::{ReplacePolicy, Rollback};
+use codeco_protocol::units::BootTime;
+use codeco_protocol::workload::FallbackVersion;
+
+use super::offers::Offer;
+use super::{Cause, Lead, LeadOutput, LeadRecord, Mandate, is_available};
+use crate::extensions::ExtensionChange;
+use crate::rules::attempt::Stage;
+
+impl Mandate {
+    fn fallback(&self) -> Option<FallbackVersion> {
+        self.extensions.get("")
+    }
+
+    /// Returns `true` if an offer would stop a copy that is starting in the last good version, for the failed one.
+    pub(super) fn is_falling_back(&self, offer: &Offer) -> bool {
+        offer.fallback.as_ref().is_some_and(|it| it.generation == self.spec.generation)
+            && !is_available(self.placed.run)
+    }
+}
+
+impl Lead {
+    /// Journals the fallback that an offer has, or forgets the one that it no longer has.
+    pub(super) fn note_fallback(
+        &mut self,
+        replica: &ReplicaId,
+        offered: Option<&FallbackVersion>,
+        out: &mut Vec<LeadOutput>,
+    ) {
+        let Some(m) = self.mandates.get(replica) else { return };
+        let offered = offered.filter(|it| it.failed_generation == m.spec.generation);
+        let is_of_use = || self.has_old_copy(replica, m) || self.has_lost_old_copy(replica, m);
+        if m.fallback().as_ref() != offered && (offered.is_none() || is_of_use()) {
+            self.set_fallback(replica, offered, out);
+        }
+    }
+
+    /// Falls back for the replicas whose old copies are lost, and forgets the fallbacks whose updates have gone on.
+    pub(super) fn use_fallbacks(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+        let stored = self.mandates.awake().filter_map(|(replica, m)| Some((replica.clone(), m.fallback()?)));
+        for (replica, fallback) in Vec::from_iter(stored) {
+            let Some(m) = self.mandates.get(&replica) else { continue };
+            let is_current = fallback.failed_generation == m.spec.generation && !m.recalled;
+            let has_succeeded = is_available(m.placed.run) && m.placed.generation >= m.spec.generation;
+            if is_current && !has_succeeded {
+                if self.has_old_copy(&replica, m)
+                    || matches!(m.stage, Stage::Reserving(_) | Stage::Committing(_))
+                {
+                    continue;
+                }
+                if !matches!(m.stage, Stage::Closing(_)) {
+                    self.fall_back(now, &replica, &fallback, out);
+                }
+            }
+            self.set_fallback(&replica, None, out);
+        }
+    }
+
+    /// Returns `true` if a copy of an earlier version is wanted on a reachable node.
+    fn has_old_copy(&self, replica: &ReplicaId, m: &Mandate) -> bool {
+        if let Some(old) = &m.change.outgoing {
+            return old.generation < m.spec.generation && !old.was_told_to_stop();
+        }
+        let is_reachable = |node| self.members.get(node).is_some_and(|member| !member.lost);
+        (matches!(m.stage, Stage::Held(_)) && m.is_outdated())
+            || self.owed.iter().any(|(node, copies)| copies.contains_key(replica) && is_reachable(node))
+    }
+
+    /// Returns `true` if the old copy was lost before the home knew that the update had failed.
+    fn has_lost_old_copy(&self, replica: &ReplicaId, m: &Mandate) -> bool {
+        // Each try of a rejected version is another copy, so no token tells of the loss.
+        m.lacks_serving_predecessor()
+            || (m.search.last_rejection.is_some() && self.has_owed_autonomous_copy(replica))
+    }
+
+    fn fall_back(
+        &mut self,
+        now: BootTime,
+        replica: &ReplicaId,
+        fallback: &FallbackVersion,
+        out: &mut Vec<LeadOutput>,
+    ) {
+        let Some((m, (mut spec, node_selector))) = self.mandates.get(replica).zip(fallback.contents()) else {
+            return;
+        };
+        spec.set_in_place_parts(m.spec.in_place_parts());
+        let offer = Offer {
+            epoch: m.home,
+            mandate: m.mandate,
+            replica: replica.clone(),
+            spec,
+            node_selector,
+            context: m.context.clone(),
+            rules: m.rules.clone(),
+            permission: (ReplacePolicy::Keep, None),
+            rollback: None,
+            range: None,
+            omitted_parts: None,
+            fallback: None,
+        };
+        let rollback = Rollback { restored: fallback.generation, newest: fallback.failed_generation };
+        self.go_back(now, &offer, rollback, Cause::NodeLost, out);
+    }
+
+    fn set_fallback(
+        &mut self,
+        replica: &ReplicaId,
+        fallback: Option<&FallbackVersion>,
+        out: &mut Vec<LeadOutput>,
+    ) {
+        let change = match fallback {
+            Some(fallback) => ExtensionChange::Set { key: String::new(), extension: Extension::of(fallback) },
+            None => ExtensionChange::Remove { key: String::new(), number: numbers::FALLBACK_VERSION },
+        };
+        self.record(LeadRecord::Extended { replica: Some(replica.clone()), change }, out);
+    }
+}
