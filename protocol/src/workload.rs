@@ -258,6 +258,9 @@ pub struct FallbackVersion {
     /// Its specification without the in-place parts, and its node selector. It may contain passwords.
     #[prost(bytes = "vec", tag = "3")]
     contents: Vec<u8>,
+    /// True if the update only waits for room, so that the newest version is still preferred where it fits.
+    #[prost(bool, tag = "4")]
+    pub awaits_room: bool,
 }
 
 impl FallbackVersion {
@@ -266,7 +269,7 @@ impl FallbackVersion {
     pub fn new(failed_generation: u64, spec: WorkloadSpec, node_selector: &[(String, String)]) -> Self {
         let (generation, contents) = (spec.generation, (spec.without_in_place_parts(), node_selector));
         let contents = bincode::encode_to_vec(contents, bincode::config::standard()).unwrap_or_default();
-        Self { failed_generation, generation, contents }
+        Self { failed_generation, generation, contents, awaits_room: false }
     }
 
     /// Returns the specification and the node selector; `None` if they are damaged.

@@ -20,6 +20,16 @@ fn stalled(sites: usize, nodes: usize, placement: &str) -> Fleet {
     fleet
 }
 
+/// Returns a fleet whose update from `v1` requests more CPU than any node has.
+fn too_large(sites: usize, nodes: usize, placement: &str) -> Fleet {
+    let mut fleet = Fleet::new(sites, nodes);
+    fleet.apply("v1", placement);
+    fleet.run(30);
+    fleet.edit(r#""image":"v1""#, r#""image":"v2","resources":{"requests":{"cpu":"999"}}"#);
+    fleet.run(40);
+    fleet
+}
+
 fn count(fleet: &Fleet, image: &str) -> usize {
     fleet.ledger_specs().filter(|spec| spec.containers[0].image == image).count()
 }
@@ -232,6 +242,38 @@ fn site_without_its_home_replaces_the_lost_old_copy_in_the_last_good_version() {
         fleet.apply("v2", "");
         fleet.run_until(|fleet| count(fleet, "v2") == 1 && count(fleet, "v1") == 0);
     }
+}
+
+#[test]
+fn replica_whose_update_fits_nowhere_fails_over_in_the_last_good_version() {
+    for policy in ["autonomous", "fence"] {
+        for (is_cut_off, rollout) in [(false, ""), (true, ""), (true, WAVES)] {
+            let placement = format!("replicas: 1, partitionPolicy: {policy}, {rollout}");
+            let mut fleet = too_large(1, 3, &placement);
+            fleet.sites[0].is_cut_off = is_cut_off;
+            let node = (0..3).find(|node| fleet.images_on(0, *node) == ["v1"]).unwrap();
+            fleet.switch_node_off(0, node);
+            fleet.run(50);
+            assert_eq!(count(&fleet, "v1"), 1, "{placement}, cut off: {is_cut_off}");
+
+            fleet.sites[0].is_cut_off = false;
+            let starts = fleet.starts.len();
+            fleet.run(40);
+            assert_eq!((count(&fleet, "v1"), fleet.starts.len()), (1, starts), "{placement}");
+            fleet.apply("v3", &placement);
+            fleet.run_until(|fleet| count(fleet, "v3") == 1);
+        }
+    }
+}
+
+#[test]
+fn replica_whose_update_fits_nowhere_leaves_a_lost_site_in_the_last_good_version() {
+    let mut fleet = too_large(2, 1, "replicas: 1, lostAfter: 10s");
+    let lost = fleet.running("v1");
+    fleet.switch_off(&lost);
+    fleet.run_until(|fleet| !fleet.running("v1").is_subset(&lost));
+    fleet.apply("v3", "replicas: 1, lostAfter: 10s");
+    fleet.run_until(|fleet| count(fleet, "v3") == 1);
 }
 
 #[test]

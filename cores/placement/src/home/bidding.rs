@@ -403,6 +403,7 @@ impl Home {
         // reported a conflict.
         let ends_roll_call =
             app.asks_every_cluster(now, key) && self.veto(now, app, &demand.replica, bidding).is_none();
+        let may_ask_in_last_good = current_mandate.is_none() && self.may_ask_in_last_good(app, key);
         match chosen {
             Some(_) => self.clear_uplink_requests(key, uid),
             None => self.ask_for_uplinks(key, uid),
@@ -410,6 +411,11 @@ impl Home {
         let Some(app) = self.apps.get_mut(&uid) else { return };
         let Some(entry) = app.replicas.get_mut(key) else { return };
         entry.roll_call_done |= ends_roll_call;
+        if chosen.is_none() && std::mem::take(&mut entry.asks_in_last_good) {
+            // Users are still shown why the newest version has no place.
+            entry.next_try = now + entry.retry_delay;
+            return;
+        }
         entry.growth = growth.map(Box::new);
         entry.is_sourceless = is_sourceless;
         entry.note_missing_label(&reasons);
@@ -429,7 +435,8 @@ impl Home {
             if is_spare {
                 entry.retry_delay = SPARE_RETRY.max(retry_max);
             }
-            entry.next_try = now + entry.retry_delay;
+            entry.asks_in_last_good = may_ask_in_last_good && !is_sourceless;
+            entry.next_try = now + if entry.asks_in_last_good { RETRY_FIRST } else { entry.retry_delay };
             let obstacle = obstacle_of(entry, &reasons, was_refused_with_needs);
             // A round in which every bid is late says nothing about the cause that an earlier one has found.
             let is_unanswered = bidding.answers.is_empty() && !bidding.asked.is_empty();

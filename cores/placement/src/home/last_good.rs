@@ -198,7 +198,9 @@ impl Home {
     /// Returns the version to offer under an assignment in place of the newest one, if any.
     pub(super) fn stand_in<'a>(&self, app: &'a App, key: &Key, held: &HomeMandate) -> Option<&'a LastGood> {
         let newest = app.service(&key.0)?;
+        let was_asked_for = held.accepted.is_none() && app.replicas.get(key)?.asks_in_last_good;
         let is_due = match (held.reported_generation(), held.rolling) {
+            _ if was_asked_for => true,
             (None, None) => {
                 app.last_good.contains_key(key.0.as_str()) && !self.may_start_newest(app, key, newest, held)
             }
@@ -218,7 +220,7 @@ impl Home {
         if !is_due || !app.wants(&key.0, key.1) {
             return None;
         }
-        if app.may_be_fixed(key, &held.cluster) && !self.is_updating(app, newest) {
+        if !was_asked_for && app.may_be_fixed(key, &held.cluster) && !self.is_updating(app, newest) {
             return None;
         }
         let facts = self.clusters.get(&held.cluster)?;
@@ -227,19 +229,25 @@ impl Home {
 
     /// Returns the version with which a leader replaces the old copy of a stalled update if that copy is lost.
     pub(super) fn fallback(&self, app: &App, key: &Key, held: &HomeMandate) -> Option<FallbackVersion> {
-        let newest = app.service(&key.0).filter(|it| app.has_failed_version(it))?;
-        let failed = newest.spec.generation;
-        let may_have_failed_version = held.rolling.is_some_and(|pick| pick.generation == failed)
-            || held.reported_generation() == Some(failed)
-            || app.rejection_of(key).is_some();
+        let newest = app.service(&key.0).filter(|_| app.last_good.contains_key(key.0.as_str()))?;
+        let (generation, running) = (newest.spec.generation, held.reported_generation());
+        let is_picked = held.rolling.is_some_and(|pick| pick.generation == generation);
         // A `fence` copy never serves beside its successor.
-        if !may_have_failed_version || newest.spec.partition == PartitionPolicy::Fence {
+        let has_failed = app.has_failed_version(newest)
+            && newest.spec.partition != PartitionPolicy::Fence
+            && (is_picked || running == Some(generation) || app.rejection_of(key).is_some());
+        let may_lack_room = is_picked
+            && running.is_some_and(|running| app.is_last_good(newest, running))
+            && (held.waits_for.is_some() || !self.is_serving(held));
+        if !has_failed && !may_lack_room {
             return None;
         }
         let facts = self.clusters.get(&held.cluster)?;
         let good = app.last_good_for(key, &held.cluster).filter(|good| facts.suits(&good.service))?;
         let spec = app.spec_for_offer(newest, key, &held.cluster, good.workload_in(&held.cluster, newest));
-        Some(FallbackVersion::new(failed, spec, &app.selector(&good.service, key.1)))
+        let mut fallback = FallbackVersion::new(generation, spec, &app.selector(&good.service, key.1));
+        fallback.awaits_room = !has_failed;
+        Some(fallback)
     }
 
     /// Returns the version for which a replica without an assignment asks a cluster, in place of the newest one. While
@@ -252,10 +260,19 @@ impl Home {
     ) -> Option<&'a LastGood> {
         app.last_good.get(key.0.as_str())?;
         let (newest, entry) = app.service(&key.0).zip(app.replicas.get(key))?;
-        let is_sure =
-            entry.mandate.is_none() && (app.has_failed_version(newest) || self.is_updating(app, newest));
+        let is_sure = entry.mandate.is_none()
+            && (entry.asks_in_last_good || app.has_failed_version(newest) || self.is_updating(app, newest));
         let next = is_sure.then(|| HomeMandate::new(app.next_mandate_id(key), cluster.clone()))?;
         self.stand_in(app, key, &next)
+    }
+
+    /// Returns `true` if a replica that has had a place may look for one in the last good version, after bids for the
+    /// newest one have failed.
+    pub(super) fn may_ask_in_last_good(&self, app: &App, key: &Key) -> bool {
+        let last_cluster = app.replicas.get(key).and_then(|entry| entry.last_cluster.as_ref());
+        last_cluster.is_some_and(|cluster| {
+            app.last_good_for(key, cluster).is_some() && self.stand_in_for_bid(app, key, cluster).is_none()
+        })
     }
 
     /// Returns `true` while a replica is being updated to the newest version, and nothing holds that up.

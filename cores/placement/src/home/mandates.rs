@@ -398,6 +398,7 @@ impl Home {
             self.reset_bounds(replica, mandate, generation, out);
         }
         if let Some(entry) = self.replica_mut(replica) {
+            entry.asks_in_last_good = false;
             // A new assignment begins without a rejection, so the last one stands until its version serves.
             entry.rejection = report.rejection.map(Box::new).or(entry.rejection.take());
             entry.rejection.take_if(|it| is_available(report.run) && generation >= it.generation);
@@ -503,7 +504,7 @@ impl Home {
         }
         let reason = declined.unwrap_or_else(|| "returned".into());
         if let Some(entry) = self.replica_mut(replica) {
-            entry.next_try = now;
+            (entry.next_try, entry.asks_in_last_good) = (now, false);
             if !recalled {
                 if entry.mandate.is_none() {
                     entry.waiting =

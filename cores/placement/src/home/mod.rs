@@ -263,6 +263,8 @@ pub struct HomeReplica {
     source: Option<Box<source_ties::TiedSource>>,
     /// True if the last round of bids has failed, and no cluster had a source for the replica.
     is_sourceless: bool,
+    /// True if the newest version has found no place, so that the next bids and their offer are for the last good one.
+    asks_in_last_good: bool,
     source_move: Option<Box<following::SourceMove>>,
     /// The generation for whose sake the replica last left a cluster.
     moves_for_update: Option<u64>,

@@ -67,10 +67,18 @@ impl Home {
     ) -> Ranking {
         let sites = self.sites(now, app, key, service, replica, bidding);
         // An idle spare needs no room until it is woken.
-        let nothing = Resources::default();
         let is_spare = app.is_idle_spare(&key.0, key.1);
-        let wanted_in = |site: &Site| if is_spare { &nothing } else { app.requests_in(service, &site.name) };
+        let has_last_good = app.last_good.contains_key(key.0.as_str());
+        let wanted_in = |site: &Site| {
+            let cluster = has_last_good.then(|| ClusterName::new(site.name.clone()).ok()).flatten();
+            match cluster.as_ref().and_then(|name| Some((name, self.stand_in_for_bid(app, key, name)?))) {
+                _ if is_spare => Cow::Owned(Resources::default()),
+                Some((name, good)) => Cow::Owned(good.workload_in(name, service).resources),
+                None => Cow::Borrowed(app.requests_in(service, &site.name)),
+            }
+        };
         let wanted: Vec<_> = sites.iter().map(wanted_in).collect();
+        let wanted: Vec<_> = wanted.iter().map(Cow::as_ref).collect();
         let mut ranking = score::rank_clusters(&sites, &wanted, score_weights(app));
         if let Some(entry) = app.replicas.get(key) {
             entry.prefer_untried_clusters(&mut ranking);

@@ -3,6 +3,9 @@
 //! While an update has stalled, the old copy serves but the assignment has only the failed version. So the home adds
 //! the last good version to its offers, and the leader journals it. If the old copy is lost, its replacement gets that
 //! version. A copy that was stopped for the update is not replaced in this way, because its successor may just be slow.
+//!
+//! An update that only waits for room has not failed. Its replica falls back if it has no copy, and only the last good
+//! version fits.
 
 use codeco_protocol::extension::{Extension, numbers};
 use codeco_protocol::ids::ReplicaId;
@@ -13,6 +16,7 @@ use codeco_protocol::workload::FallbackVersion;
 use super::offers::Offer;
 use super::{Cause, Lead, LeadOutput, LeadRecord, Mandate, is_available};
 use crate::extensions::ExtensionChange;
+use crate::ranking::score;
 use crate::rules::attempt::Stage;
 
 impl Mandate {
@@ -22,7 +26,7 @@ impl Mandate {
 
     /// Returns `true` if an offer would stop a copy that is starting in the last good version, for the failed one.
     pub(super) fn is_falling_back(&self, offer: &Offer) -> bool {
-        offer.fallback.as_ref().is_some_and(|it| it.generation == self.spec.generation)
+        offer.fallback.as_ref().is_some_and(|it| it.generation == self.spec.generation && !it.awaits_room)
             && !is_available(self.placed.run)
     }
 }
@@ -37,8 +41,14 @@ impl Lead {
     ) {
         let Some(m) = self.mandates.get(replica) else { return };
         let offered = offered.filter(|it| it.failed_generation == m.spec.generation);
-        let is_of_use = || self.has_old_copy(replica, m) || self.has_lost_old_copy(replica, m);
-        if m.fallback().as_ref() != offered && (offered.is_none() || is_of_use()) {
+        let is_of_use = |it: &FallbackVersion| {
+            if it.awaits_room {
+                m.change.waits_for.is_some() || m.search.unplaceable_reported
+            } else {
+                self.has_old_copy(replica, m) || self.has_lost_old_copy(replica, m)
+            }
+        };
+        if m.fallback().as_ref() != offered && offered.is_none_or(is_of_use) {
             self.set_fallback(replica, offered, out);
         }
     }
@@ -51,9 +61,13 @@ impl Lead {
             let is_current = fallback.failed_generation == m.spec.generation && !m.recalled;
             let has_succeeded = is_available(m.placed.run) && m.placed.generation >= m.spec.generation;
             if is_current && !has_succeeded {
-                if self.has_old_copy(&replica, m)
-                    || matches!(m.stage, Stage::Reserving(_) | Stage::Committing(_))
-                {
+                let is_too_early = if fallback.awaits_room {
+                    !self.fits_only_as(now, &replica, m, &fallback)
+                } else {
+                    self.has_old_copy(&replica, m)
+                        || matches!(m.stage, Stage::Reserving(_) | Stage::Committing(_))
+                };
+                if is_too_early {
                     continue;
                 }
                 if !matches!(m.stage, Stage::Closing(_)) {
@@ -64,14 +78,39 @@ impl Lead {
         }
     }
 
+    /// Returns `true` if a replica is due for another search, and a node has room for its fallback alone.
+    fn fits_only_as(
+        &self,
+        now: BootTime,
+        replica: &ReplicaId,
+        m: &Mandate,
+        fallback: &FallbackVersion,
+    ) -> bool {
+        let search = &m.search;
+        let is_due = m.stage == Stage::Idle && search.unplaceable_reported && search.next_try <= now;
+        if !is_due || search.last_rejection.is_some() {
+            return false;
+        }
+        let Some((spec, selector)) = fallback.contents() else { return false };
+        let earlier = Mandate::new(m.epoch, m.mandate, spec, selector, m.context.clone(), m.rules.clone());
+        let refused = m.excluded_nodes(&self.earmarked_nodes(now));
+        let fits = |it: &Mandate| {
+            let sites = self.sites(now, &it.node_request(replica, &refused));
+            score::rank(&sites, &it.spec.resources, &it.node_selector, it.context.profile).best().is_some()
+        };
+        fits(&earlier) && !fits(m)
+    }
+
     /// Returns `true` if a copy of an earlier version is wanted on a reachable node.
     fn has_old_copy(&self, replica: &ReplicaId, m: &Mandate) -> bool {
+        if matches!(m.stage, Stage::Held(_)) && m.is_outdated() {
+            return true;
+        }
         if let Some(old) = &m.change.outgoing {
             return old.generation < m.spec.generation && !old.was_told_to_stop();
         }
         let is_reachable = |node| self.members.get(node).is_some_and(|member| !member.lost);
-        (matches!(m.stage, Stage::Held(_)) && m.is_outdated())
-            || self.owed.iter().any(|(node, copies)| copies.contains_key(replica) && is_reachable(node))
+        self.owed.iter().any(|(node, copies)| copies.contains_key(replica) && is_reachable(node))
     }
 
     /// Returns `true` if the old copy was lost before the home knew that the update had failed.

@@ -1,8 +1,9 @@
 //! Tests of the replacement of copies. The two numbers of an offer are the mandate and the generation; a
 //! number after a node is its free millicores.
 
+use codeco_protocol::extension::Extensions;
 use codeco_protocol::messages::{DrainOutlook, Rejection};
-use codeco_protocol::workload::ChannelSpec;
+use codeco_protocol::workload::{ChannelSpec, FallbackVersion};
 
 use super::steps::{
     PAST_LEASE, autonomous, commit, draining, fence, mandate, offer_spec, renew, reports, serving, stopped,
@@ -177,6 +178,34 @@ fn newer_version_stops_a_successor_only_if_it_is_not_ready() {
         let sent = harness.offer_overlap(3, PartitionPolicy::Autonomous);
         assert_eq!(stopped(&sent).contains(&second), is_stopped, "{run:?}");
     }
+}
+
+#[test]
+fn old_copy_that_has_just_moved_does_not_count_as_lost() {
+    let (mut harness, first) = serving(autonomous(1));
+    let mut sent = renew(&mut harness, N1, draining(N1), vec![brief(first)]);
+    sent.extend(harness.offer_overlap(1, PartitionPolicy::Autonomous));
+    let second = commit(&mut harness, &sent);
+    assert_eq!(stopped(&harness.request_lease(N2, 700, vec![brief(second)])), [first]);
+
+    let fallback = Extensions::of(&FallbackVersion::new(2, autonomous(1), &[]));
+    let mut offer = harness.offer(1, 2, PartitionPolicy::Autonomous);
+    let M::Offer { replace, .. } = &mut offer else { unreachable!() };
+    *replace = ReplacePolicy::Overlap;
+    harness.receive(HOME, offer.with_fields(fallback));
+    assert_eq!(mandate(&harness).spec.generation, 2);
+    assert!(mandate(&harness).extensions.get::<FallbackVersion>("").is_some());
+}
+
+#[test]
+fn unready_copy_of_the_last_good_version_takes_an_update_that_has_not_failed() {
+    let (mut harness, token) = serving(autonomous(1));
+    harness.request_lease(N1, 900, vec![HeldBrief { run: RunPhase::Starting, ..brief(token) }]);
+    let mut fallback = FallbackVersion::new(2, autonomous(1), &[]);
+    fallback.awaits_room = true;
+    let offer = harness.offer(1, 2, PartitionPolicy::Autonomous);
+    harness.receive(HOME, offer.with_fields(Extensions::of(&fallback)));
+    assert_eq!(mandate(&harness).spec.generation, 2);
 }
 
 #[test]
