@@ -44,8 +44,6 @@ pub(crate) enum Exemption {
     /// The replica waits for its turn in a rollout that has stopped at a replica that fits nowhere, at a failed run or
     /// at an empty group. Going on would exceed the disruption budget, or spread an unproven version.
     StoppedRollout,
-    /// The copy must stop before it moves, and a broken replica uses up the disruption budget.
-    NoBudgetLeft,
     /// Another replica took or freed capacity just as the copy was told to stop first, within the disruption budget.
     CapacityChanged,
 }

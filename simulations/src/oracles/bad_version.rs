@@ -186,11 +186,7 @@ impl BadVersion {
             }
             let place = scene.place_of(host, copy);
             let can_move = scene.neighbours(host).any(|other| scene.can_run(other, app, service, &place));
-            let exemption = Exemption::NoBudgetLeft
-                .when(
-                    process.needs_lease() || copy.spec.bound_sources().iter().any(|source| source.exclusive),
-                )
-                .or(Exemption::UnjudgedDemand.when(has_unjudged_demands(app, service)));
+            let exemption = Exemption::UnjudgedDemand.when(has_unjudged_demands(app, service));
             check_unless(exemption, !can_move, Invariant::Contained, || {
                 format!("{} {} is still on the drained node {host}", copy.replica, copy.token)
             })?;

@@ -156,8 +156,43 @@ fn drain_keeps_the_surplus_copy_that_serves_in_place_of_a_broken_one() {
             fleet.maintain(0, node, Draining);
             fleet.run(60);
             assert!(count(&fleet, "v1") >= 1, "{policy} on node {node}");
-            assert!(policy == "fence" || fleet.images_on(0, node).is_empty(), "node {node}");
+            assert!(fleet.images_on(0, node).is_empty(), "{policy} on node {node}");
         }
+    }
+}
+
+#[test]
+fn broken_fence_replica_is_restored_when_a_drain_needs_the_budget() {
+    for node in 0..3 {
+        let mut fleet = stalled(1, 4, "replicas: 3, partitionPolicy: fence");
+        fleet.maintain(0, node, Draining);
+        for _ in 0..30 {
+            fleet.run(2);
+            assert!(count(&fleet, "v1") >= 2, "node {node}");
+        }
+        assert_eq!((fleet.images_on(0, node).len(), count(&fleet, "v1")), (0, 3), "node {node}");
+    }
+}
+
+#[test]
+fn cluster_of_a_surplus_copy_can_be_drained() {
+    let placement = |replicas| format!("replicas: {replicas}, spread: {{maxPerCluster: 1}}");
+    let mut fleet = stalled(3, 1, &placement(2));
+    fleet.apply("hang", &placement(1));
+    fleet.run(10);
+    let good = *fleet.running("v1").first().unwrap();
+    fleet.maintain_site(good, Draining);
+    fleet.run(60);
+    assert_eq!((fleet.copies()[good], count(&fleet, "v1")), (0, 1));
+}
+
+#[test]
+fn update_that_fits_nowhere_blocks_no_drain_of_other_replicas() {
+    for (policy, rollout) in [("autonomous", ""), ("fence", ""), ("fence", WAVES)] {
+        let mut fleet = too_large(1, 4, &format!("replicas: 3, partitionPolicy: {policy}, {rollout}"));
+        fleet.maintain(0, 1, Draining);
+        fleet.run(60);
+        assert_eq!((fleet.images_on(0, 1).len(), count(&fleet, "v1")), (0, 3), "{policy}, {rollout}");
     }
 }
 

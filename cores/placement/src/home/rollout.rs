@@ -12,8 +12,8 @@
 //!
 //! A copy that its node rejects is gone at once. The rejection stands in for it, so such a rollout stops too.
 //!
-//! A stopped rollout blocks no drain: copies move in the version that they have, and a broken new copy that is in the
-//! way gives place to the last good version (`last_good.rs`).
+//! A stopped rollout blocks no drain: copies move in the version that they have. A stuck update gives up its share of
+//! the budget, and a broken new copy that is in the way gives place to the last good version (`last_good.rs`).
 //!
 //! Waves and maintenance windows (`waves/`) limit the clusters whose copies may be picked for an update.
 //! Taking a replica from a deselected place (`deselection.rs`) needs a slot too, and comes after the updates.
@@ -27,6 +27,7 @@ use codeco_protocol::ids::{ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{DrainOutlook, ReplacePolicy, RunPhase};
 use codeco_protocol::token::{MandateId, Token};
 use codeco_protocol::units::BootTime;
+use codeco_protocol::workload::PartitionPolicy;
 
 use super::budget::{Budget, Candidate, Health, Slot, Unproven};
 use super::constraints::leaders_of;
@@ -72,6 +73,8 @@ struct Planner<'a> {
     may_remove: bool,
     /// True if the newest version has stalled and serves nowhere.
     has_failed_everywhere: bool,
+    /// True if a serving copy has to stop for a drain, with no successor beside it.
+    drain_needs_budget: bool,
     step: RolloutStep,
 }
 
@@ -96,6 +99,12 @@ impl Planner<'_> {
     /// Returns `true` if a replica's serving copy must not stop for the newest version, which has failed.
     fn must_overlap(&self, index: u32) -> bool {
         self.has_failed_everywhere || (self.app.has_failed_version(self.service) && self.is_rejected(index))
+    }
+
+    /// Returns `true` if a replica's stuck update holds budget that a drain needs.
+    fn yields_to_drain(&self, index: u32) -> bool {
+        let held = self.app.replica(&self.service.name, index).and_then(|entry| entry.mandate.as_ref());
+        self.drain_needs_budget && held.is_some_and(|it| self.is_update_stuck(index, it))
     }
 
     /// Returns the indices of the replicas, in groups that share a budget.
@@ -293,8 +302,9 @@ impl Planner<'_> {
             budget.unavailable += 1;
         }
 
+        let is_given_up = self.gives_up_update(index, held, pick);
         let keeps_version_for = match clearance {
-            _ if self.moves_without_update(index, held, pick) => Some(RolloutWait::Halt),
+            _ if is_given_up => Some(RolloutWait::Halt),
             Clearance::Given => None,
             Clearance::Paused => {
                 let first = app.unchanged_since(service, &held.cluster);
@@ -306,7 +316,7 @@ impl Planner<'_> {
         let is_to_update = is_outdated && keeps_version_for.is_none();
         let is_to_move = home.is_leaving(held) && running.is_some();
         // Picking an outdated replica in an unreachable cluster would only waste a slot.
-        let is_due = (is_to_update && (is_reachable || pick.is_some())) || is_to_move;
+        let is_due = (is_to_update && (is_reachable || pick.is_some())) || is_to_move || is_given_up;
         if held.recalling {
             return;
         }
@@ -359,15 +369,21 @@ impl Planner<'_> {
         is_stuck && Rule::StuckUpdateBlocksNoDrain.is_enabled()
     }
 
-    /// Returns `true` if a replica must not get the newest version on its way out, because that version has failed.
-    fn moves_without_update(&self, index: u32, held: &HomeMandate, pick: Option<Pick>) -> bool {
+    /// Returns `true` if a replica does without the newest version, which has failed, for the sake of a drain.
+    fn gives_up_update(&self, index: u32, held: &HomeMandate, pick: Option<Pick>) -> bool {
         let Self { home, app, service, .. } = *self;
         if !app.has_failed_version(service) {
             return false;
         }
         if app.running_generation(service, held) >= Some(service.spec.generation) {
-            return held.leaving == DrainOutlook::MovableInCluster
-                && (self.is_update_stuck(index, held) || self.is_rejected(index))
+            let is_in_the_way = match held.leaving {
+                DrainOutlook::MovableInCluster => {
+                    self.is_update_stuck(index, held) || self.is_rejected(index)
+                }
+                DrainOutlook::NotDraining => !home.is_serving(held) && self.yields_to_drain(index),
+                DrainOutlook::MustLeaveCluster => false,
+            };
+            return is_in_the_way
                 && app.last_good_for(&(service.name.clone(), index), &held.cluster).is_some();
         }
         if self.is_rejected(index) && home.is_leaving(held) {
@@ -420,7 +436,7 @@ impl Planner<'_> {
         // Those already picked come first. Then those that are not serving, which cost no availability.
         candidates.sort_unstable_by_key(|it| (it.pick.is_none(), it.health == Health::Serving, it.index));
         for candidate in &candidates {
-            let must_overlap = self.must_overlap(candidate.index);
+            let must_overlap = self.must_overlap(candidate.index) || self.yields_to_drain(candidate.index);
             let mut outcome = budget.try_pick(service, candidate, must_overlap);
             if outcome.is_err() && candidate.is_outdated && candidate.is_to_move {
                 let as_it_is = Candidate { generation: KEEP_VERSION, is_outdated: false, ..*candidate };
@@ -510,12 +526,22 @@ impl Home {
         let is_per_cluster = service.spec.each().is_some() && app.has_waves(service);
         let has_failed_everywhere =
             app.has_failed_version(service) && !is_per_cluster && !self.is_change_serving(app, service);
+        let stops_first =
+            service.spec.partition == PartitionPolicy::Fence || self.may_need_exclusive_source(service);
+        let drain_needs_budget = app.mandates_of(&service.name).any(|(key, held)| {
+            let is_surplus = !app.wants(&key.0, key.1) && self.must_leave_cluster(held);
+            // A copy whose update fits nowhere is reported as leaving too.
+            let is_updating =
+                held.rolling.is_some_and(|pick| Some(pick.generation) > held.reported_generation());
+            (is_surplus || stops_first) && !is_updating && self.is_leaving(held) && self.is_serving(held)
+        });
         let mut planner = Planner {
             home: self,
             app,
             service,
             may_remove,
             has_failed_everywhere,
+            drain_needs_budget,
             step: RolloutStep::default(),
         };
         // A service that is placed near other services, its leaders, waits until they have finished their
@@ -570,11 +596,13 @@ impl Home {
             // The copy is already the rollout's new one, and a permission could still be used after the pick
             // has ended. It gets one only if its lead reports a node drain. A cluster's drain does not count,
             // because it can end before the lead learns of that.
-            (Some(_), Some(pick))
+            (Some((_, _, token)), Some(pick))
                 if app.running_generation(service, held) >= Some(pick.generation)
                     && held.leaving == DrainOutlook::NotDraining =>
             {
-                no_permission
+                // The token lets the leader give up a broken copy for the last good version.
+                let is_given_up = pick.generation == KEEP_VERSION && held.is_broken(&service.spec);
+                (ReplacePolicy::Keep, is_given_up.then_some(*token))
             }
             (Some((_, _, token)), Some(pick))
                 if [service.spec.generation, KEEP_VERSION].contains(&pick.generation) =>

@@ -29,6 +29,8 @@ pub(super) enum Cause {
     // The specification has changed since the copy was placed.
     Outdated,
     Drained,
+    // A drain of another replica needs the disruption budget that this broken copy holds.
+    UpdateAbandoned,
     // A replica of a higher class has taken its place.
     Preempted,
     // A planned move to a better node.
@@ -60,6 +62,7 @@ impl Cause {
             self,
             Self::Outdated
                 | Self::Drained
+                | Self::UpdateAbandoned
                 | Self::Preempted
                 | Self::SourceLost
                 | Self::ImagesElsewhere
@@ -81,6 +84,7 @@ impl Cause {
             | Self::NodeLost
             | Self::NodeForgotten
             | Self::Drained
+            | Self::UpdateAbandoned
             | Self::Preempted
             | Self::Planned
             | Self::MakesRoom
@@ -107,6 +111,7 @@ impl fmt::Display for Cause {
             Self::NodeForgotten => cause_words::NODE_FORGOTTEN,
             Self::Outdated => "specification changed",
             Self::Drained => cause_words::DRAINED,
+            Self::UpdateAbandoned => cause_words::UPDATE_ABANDONED,
             Self::Preempted => cause_words::PREEMPTED,
             Self::Planned => "a better place was planned",
             Self::MakesRoom => cause_words::MAKES_ROOM,

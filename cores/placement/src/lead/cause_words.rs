@@ -19,6 +19,8 @@ pub const NODE_LOST: &str = "node lost";
 pub const NODE_FORGOTTEN: &str = "node forgotten";
 /// An operator has drained the node.
 pub const DRAINED: &str = "node drained";
+/// The copy of a failed update has held up the drain of another replica.
+pub const UPDATE_ABANDONED: &str = "its failed update held up a drain";
 /// A replica of a higher class has taken the copy's place.
 pub const PREEMPTED: &str = "preempted by a higher class";
 /// A planned move makes room for other replicas.

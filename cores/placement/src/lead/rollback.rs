@@ -84,13 +84,18 @@ impl Lead {
         if offer.permission.1 != Some(copy.token) || !(KEEP_VERSION + 1..newest).contains(&restored) {
             return;
         }
+        let outlook = self.leaving_status(now, replica);
         let is_in_the_way = if has_new_copy {
-            !is_available(m.placed.run) && self.leaving_status(now, replica) == DrainOutlook::MovableInCluster
+            !is_available(m.placed.run) && outlook != DrainOutlook::MustLeaveCluster
         } else {
             m.runs_generation(restored) && m.search.last_rejection.is_some() && self.must_leave_node(replica)
         };
         if is_in_the_way {
-            let cause = if m.lacks_serving_predecessor() { Cause::NodeLost } else { Cause::Drained };
+            let cause = match outlook {
+                _ if m.lacks_serving_predecessor() => Cause::NodeLost,
+                DrainOutlook::NotDraining => Cause::UpdateAbandoned,
+                DrainOutlook::MovableInCluster | DrainOutlook::MustLeaveCluster => Cause::Drained,
+            };
             self.go_back(now, offer, Rollback { restored, newest }, cause, out);
         }
     }

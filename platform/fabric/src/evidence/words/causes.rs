@@ -5,7 +5,7 @@ use codeco_placement::lead::cause_words;
 use codeco_protocol::api::DecisionView;
 
 /// The causes that take a copy from its place, each with the clause that follows the name of the new place.
-const MOVES: [(&str, &str); 15] = [
+const MOVES: [(&str, &str); 16] = [
     (cause_words::NODE_LOST, "moved there because its node was lost"),
     // A new lead does not know where copies ran, so it cannot tell a lost one from one that had yet to start.
     (
@@ -14,6 +14,7 @@ const MOVES: [(&str, &str); 15] = [
     ),
     (cause_words::NODE_FORGOTTEN, "moved there because its node was removed"),
     (cause_words::DRAINED, "moved there because its node was drained"),
+    (cause_words::UPDATE_ABANDONED, "restarted there in the last good version, so that a drain could go on"),
     (cause_words::NODE_RESTARTED, "rescheduled because its node restarted"),
     (cause_words::COPY_LOST, "rescheduled because its node no longer had the copy"),
     (cause_words::REJECTED, "rescheduled because a node could not run it"),
