@@ -99,7 +99,7 @@ fn replica_moves_off_a_node_without_its_secret_and_maintenance_is_shown() {
     let applied = stage.run_with(&["apply", "-f", "-"], &manifest(&container, &json!({})));
     assert!(applied.stderr.contains("containers[0].lifecycle.postStart has no effect"), "{applied:?}");
     // With the other nodes closed, the replica lands on node-1, which lacks the secret.
-    stage.event("edge-1/node-1", "Unhealthy", "envFrom[0]: this node has no ", 1);
+    stage.event("edge-1/node-1", "Unhealthy", "was not found; add it to the app's manifest file", 1);
     stage.run(&["uncordon", "edge-1/node-2"]).ok();
     assert!(stage.replicas_ready()["shop/web-0"].starts_with("edge-1/node-2 "));
     until("its log to have the secret", || {

@@ -185,7 +185,8 @@ async fn container_waits_for_its_secret() {
     let message = wait_for_unready(&mut events, &replica("web")).await;
     let file = site.path("secrets/default/db/a");
     let cause = format!(
-        "container \"main\" (RunContainerError): variable A: this node has no {}; apply that",
+        "container \"main\" (RunContainerError): variable A: Secret \"db\" with the key \"a\" was not found; add it to the \
+         app's manifest file and apply that, or create {} on the node",
         file.display()
     );
     assert!(message.starts_with(&cause), "{message}");

@@ -254,7 +254,12 @@ fn every_node_answers_and_each_closed_port_has_its_reason() {
     assert!(!submit(&stage, &["apply", "--wait"], &shop("shop", "one", 8_080, 1)).contains("warning"));
     let held = "web 30080/TCP: closed on edge-1/node-2: another program of the node holds it";
     stage.await_output(&["explain", "app/shop"], held);
-    stage.event("edge-1/node-2", "PortNotOpened", "30080/TCP: another program of the node holds it", 1);
+    stage.event(
+        "edge-1/node-2",
+        "PortNotOpened",
+        "node-2 cannot open its port 30080/TCP: another program",
+        1,
+    );
     drop(other_program);
     await_version(&nodes, "one");
     assert!(nodes.iter().all(|node| echo(*node) == "one hello"));

@@ -72,7 +72,7 @@ impl<'a> Source<'a> {
                 Err(format!("{}: {error}", folder.display()))
             }
             Err(_) if self.is_optional() => Ok(BTreeMap::new()),
-            Err(_) => Err(key_files::missing(&folder)),
+            Err(_) => Err(key_files::missing(self.kind, self.spec, &folder)),
         }
     }
 }

@@ -11,7 +11,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::mount::{MountFlags, mount};
+use serde_json::Value;
 
+use super::SECRETS;
 use super::user::User;
 use super::walk::{open_trusted, path_of};
 
@@ -161,10 +163,14 @@ fn fit(entries: &[Entry], volume: &Path, demands: Demands<'_>) -> bool {
         && demands.user.is_none_or(|user| user.act(open_all).is_ok())
 }
 
-/// Returns the error for a `ConfigMap`, Secret or key that is neither propagated nor at `path`.
-pub(super) fn missing(path: &Path) -> String {
+/// Returns the error for a `ConfigMap`, Secret or key that is neither propagated nor at `path`. `kind` is
+/// `secrets` or `configmaps`, and `source` is the reference in the pod spec.
+pub(super) fn missing(kind: &str, source: &Value, path: &Path) -> String {
+    let kind = if kind == SECRETS { "Secret" } else { "ConfigMap" };
+    let name = source.get("secretName").unwrap_or(&source["name"]);
+    let key = source.get("key").map_or_default(|key| format!(" with the key {key}"));
     format!(
-        "this node has no {}; apply that ConfigMap or Secret together with the application",
+        "{kind} {name}{key} was not found; add it to the app's manifest file and apply that, or create {} on the node",
         path.display()
     )
 }

@@ -120,7 +120,7 @@ fn value_from(
         };
     }
     let file = files.folder_of(kind, &source["name"])?.join(file_name(&source["key"])?);
-    require_unless_optional(source, &file, read(&file))
+    require_unless_optional(kind, source, &file, read(&file))
 }
 
 /// Reads one `envFrom` source: each file in its folder becomes a variable.
@@ -143,7 +143,7 @@ fn env_from(from: &Value, files: &NodeFiles<'_>) -> Result<Variables, String> {
     }
     let mut variables = Variables::new();
     for entry in
-        require_unless_optional(source, &folder, fs::read_dir(&folder))?.into_iter().flatten().flatten()
+        require_unless_optional(kind, source, &folder, fs::read_dir(&folder))?.into_iter().flatten().flatten()
     {
         let (key, file) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
         // Editors leave hidden files and backups behind.
@@ -154,7 +154,7 @@ fn env_from(from: &Value, files: &NodeFiles<'_>) -> Result<Variables, String> {
             return Err(format!("{} has more than {CONTAINER_ITEMS_MAX} files", folder.display()));
         }
         variables.extend(
-            require_unless_optional(source, &file, read(&file))?
+            require_unless_optional(kind, source, &file, read(&file))?
                 .map(|value| (format!("{prefix}{key}"), value)),
         );
     }
@@ -178,12 +178,17 @@ fn read(file: &Path) -> io::Result<String> {
 }
 
 /// Turns a missing file into `None` if `source` is optional, and into an error otherwise.
-fn require_unless_optional<T>(source: &Value, path: &Path, read: io::Result<T>) -> Result<Option<T>, String> {
+fn require_unless_optional<T>(
+    kind: &str,
+    source: &Value,
+    path: &Path,
+    read: io::Result<T>,
+) -> Result<Option<T>, String> {
     match read {
         Ok(read) => Ok(Some(read)),
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(format!("{}: {error}", path.display())),
         Err(_) if source["optional"] == true => Ok(None),
-        Err(_) => Err(super::key_files::missing(path)),
+        Err(_) => Err(super::key_files::missing(kind, source, path)),
     }
 }
 

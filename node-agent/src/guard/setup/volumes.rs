@@ -15,7 +15,7 @@ use super::key_files::{self, Demands};
 use super::mounts::{self, Access};
 use super::user::RunAs;
 use super::walk::{self, IfMissing};
-use super::{NodeFiles, claims, file_name, items};
+use super::{CONFIG_MAPS, NodeFiles, SECRETS, claims, file_name, items};
 use crate::guard::{namespace, shim};
 
 /// The kind of a volume, with the options that this runtime honours.
@@ -163,7 +163,9 @@ impl<'a> Mount<'a> {
             return if is_optional {
                 Ok(None)
             } else if matches!(kind, Kind::Keys(_)) {
-                Err(super::key_files::missing(&volume))
+                let secret = spec.get("secret").map(|source| (SECRETS, source));
+                let (kind, source) = secret.unwrap_or((CONFIG_MAPS, &spec["configMap"]));
+                Err(super::key_files::missing(kind, source, &volume))
             } else {
                 Err(format!("this node has no {}", volume.display()))
             };
@@ -292,9 +294,9 @@ fn locate(spec: &Value, files: &NodeFiles<'_>, scratch: &Path) -> Result<(Kind, 
     if let Some(path) = spec["hostPath"]["path"].as_str() {
         Ok((Kind::HostPath(HostPathType::of(&spec["hostPath"])), path.into()))
     } else if spec["secret"].is_object() {
-        Ok((keys(&spec["secret"]), files.folder_of("secrets", &spec["secret"]["secretName"])?))
+        Ok((keys(&spec["secret"]), files.folder_of(SECRETS, &spec["secret"]["secretName"])?))
     } else if spec["configMap"].is_object() {
-        Ok((keys(&spec["configMap"]), files.folder_of("configmaps", &spec["configMap"]["name"])?))
+        Ok((keys(&spec["configMap"]), files.folder_of(CONFIG_MAPS, &spec["configMap"]["name"])?))
     } else if spec["persistentVolumeClaim"].is_object() {
         Ok((Kind::Claim, files.folder_of("claims", &spec["persistentVolumeClaim"]["claimName"])?))
     } else if spec.get("emptyDir").is_some() && scratch.is_absolute() {

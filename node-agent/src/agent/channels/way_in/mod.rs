@@ -65,6 +65,7 @@ pub(super) struct WayIn {
 }
 
 struct Settings {
+    node: String,
     addresses: Vec<IpAddr>,
     range: Option<RangeInclusive<u16>>,
     /// True if copies listen in the node's own network.
@@ -133,6 +134,7 @@ impl Carrier {
     ) -> Option<ChildSpec> {
         let Ground::Processes { listeners, .. } = &*self.ground else { return None };
         self.way_in.settings.get_or_init(|| Settings {
+            node: config.name.to_string(),
             addresses: config.node_port_addresses.clone(),
             range: config.node_ports.clone(),
             shares_network: config.runtime == RuntimeKind::Process,
@@ -204,7 +206,8 @@ impl Carrier {
     ) -> Port {
         let report = |why: &str| {
             let number = entry.port.node_port.map(|number| format!(" {number}/{}", entry.port.protocol));
-            let message = format!("the node does not open its port{}: {why}", number.unwrap_or_default());
+            let message =
+                format!("node {} cannot open its port{}: {why}", settings.node, number.unwrap_or_default());
             self.channels.report(NOT_OPENED, &entry.service, &message);
         };
         let (kind, number) = match settings.admit(entry, table) {
