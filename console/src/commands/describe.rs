@@ -161,7 +161,7 @@ impl Describer {
         let app: AppView = self.fetch_one(Kind::App, name, &filter)?;
         let replicas = self.client.list::<ReplicaView>("replicas", &filter)?.items;
         let mut text = app_fields(&app, self.now).render();
-        text.push_str(&super::problems::section(&self.client, &app));
+        text.push_str(&super::problems::section(&self.client, &app, "describe"));
         text.push_str("\nServices:\n");
         for service in &app.services {
             let (ready, wanted) = (service.replicas_ready, service.replicas_wanted);

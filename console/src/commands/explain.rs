@@ -181,6 +181,9 @@ fn write_state(
     let mut text: String = apps.iter().map(rollback_line).collect();
     let name = of_app.app.as_ref().map_or("", |app| app.as_str());
     text += &present::render(name, replicas, decisions, session.paint);
+    text.extend(
+        apps.iter().filter(|_| only.is_none()).map(|app| super::problems::section(client, app, "explain")),
+    );
     text += &scaling(client, of_app, &apps, only);
     text += &inherited_regions(&apps);
     text.extend(apps.iter().map(|app| forbidden_channels(client, of_app, app)));

@@ -33,8 +33,11 @@ fn last_log_line(client: &Client, app: &AppView, problem: &Problem) -> Option<St
     (!is_repeated).then(|| format!("{:.LINE_CHARS_MAX$}", clean(line)))
 }
 
-/// Renders the problems of an application with their next steps; empty if it has none.
-pub(super) fn section(client: &Client, app: &AppView) -> String {
+/// Renders the problems of an application with their next steps; empty if it has none. `verb` is the command that
+/// prints them, and is not suggested again.
+pub(super) fn section(client: &Client, app: &AppView, verb: &str) -> String {
+    let own = format!("codeco {verb} app/{}", app.name);
+    let own = [format!("{own} -n {}", app.namespace), own];
     let mut lines = Vec::new();
     for (position, problem) in app.problems.iter().enumerate() {
         lines.push(format!("  {}: {problem}", problem.reason));
@@ -42,7 +45,8 @@ pub(super) fn section(client: &Client, app: &AppView) -> String {
             lines.extend(last_log_line(client, app, problem).map(|line| format!("    Log:  {line}")));
         }
         lines.extend(problem.next.as_ref().map(|next| format!("    Next: {next}")));
-        lines.extend(problem.command.as_ref().map(|command| format!("    Run:  {command}")));
+        let command = problem.command.as_ref().filter(|command| !own.contains(command));
+        lines.extend(command.map(|command| format!("    Run:  {command}")));
     }
     let body: String = lines.iter().map(|line| clean(line) + "\n").collect();
     if body.is_empty() { body } else { format!("\nProblems:\n{body}") }

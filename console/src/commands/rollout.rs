@@ -94,8 +94,11 @@ impl StatusArgs {
             Some(as_yaml) => session.write_value(&Status::of(app), as_yaml),
             None => {
                 // A failure is printed as the error.
-                let problems =
-                    if verdict.is_ok() { section_of_problems(&client, &app) } else { String::new() };
+                let problems = if verdict.is_ok() {
+                    section_of_problems(&client, &app, "rollout status")
+                } else {
+                    String::new()
+                };
                 write!(session.stdout, "{}{problems}", status(&app, self.output == Output::Wide))
                     .map_err(Failure::from)
             }

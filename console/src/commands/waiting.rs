@@ -195,13 +195,22 @@ fn replicas_left(replicas: &[ReplicaView]) -> String {
     let count = replicas.len();
     let unreachable = replicas.iter().find_map(|replica| {
         let cluster = replica.cluster.as_ref()?;
-        let (place, command) = match (replica.reason?, &replica.node) {
-            (StatusReason::NodeUnreachable, Some(node)) => (format!("node {cluster}/{node} and its cluster are"), "node"),
-            (StatusReason::ClusterUnreachable, _) => (format!("cluster {cluster} is"), "cluster"),
+        let (place, remedy) = match (replica.reason?, &replica.node) {
+            (StatusReason::NodeUnreachable, Some(node)) => (
+                format!("node {cluster}/{node} and its cluster are"),
+                format!(
+                    "If only the node is gone for good, run `codeco node forget {cluster}/{node}`; if the whole \
+                     cluster is, see `codeco cluster lost --help`"
+                ),
+            ),
+            (StatusReason::ClusterUnreachable, _) => (
+                format!("cluster {cluster} is"),
+                "If the cluster is gone for good, run `codeco cluster forget`".to_owned(),
+            ),
             _ => return None,
         };
         Some(format!(
-            "{count}; {}-{} stops once {place} reachable again. If the {command} is gone for good, run `codeco {command} forget`",
+            "{count}; {}-{} stops once {place} reachable again. {remedy}",
             replica.service, replica.index
         ))
     });
