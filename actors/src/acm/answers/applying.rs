@@ -111,7 +111,7 @@ impl MemberFleet {
             return self.check_and_apply(app, parcels, if_generation).await;
         };
         let mut applied = self.check_and_apply(&stand_in, &[], if_generation).await?;
-        applied.warnings.push(withdrawn_warning(&rollback));
+        applied.warnings.push(withdrawn_warning(app, &rollback));
         Ok(Applied { rolled_back: Some(rollback), ..applied })
     }
 

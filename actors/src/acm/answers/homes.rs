@@ -228,8 +228,8 @@ impl MemberFleet {
         );
         let next = match cluster {
             _ if !is_reachable => format!(
-                "its home is unreachable: try again when it is back; only if it is gone for good, run \
-                 `codeco take-over app {name} -n {namespace}` at a hub"
+                "{home_name} is unreachable: start it or restore its network, and try again; only if it is gone for good, \
+                 make a running hub manage the app with `codeco take-over app {name} -n {namespace}`"
             ),
             Some(cluster) => format!("run the command again with `--agent {cluster}`"),
             None => "run the command again with that hub's context, and without --agent".to_owned(),

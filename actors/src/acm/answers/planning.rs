@@ -40,7 +40,7 @@ impl MemberFleet {
         let mut plan = self.dry_run(app, Purpose::Plan).await?;
         let idle = self.idle_warnings(app, &plan).await?;
         plan.warnings.extend(idle);
-        plan.warnings.extend(stand_in.as_ref().map(|(_, rollback)| withdrawn_warning(rollback)));
+        plan.warnings.extend(stand_in.as_ref().map(|(_, rollback)| withdrawn_warning(app, rollback)));
         Ok(plan)
     }
 

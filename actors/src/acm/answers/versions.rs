@@ -18,11 +18,11 @@ pub(super) fn not_found(name: &AppName, subject: &str) -> ApiError {
 }
 
 /// Returns the warning for a manifest that an automatic rollback has withdrawn.
-pub(super) fn withdrawn_warning(rollback: &RolledBack) -> String {
+pub(super) fn withdrawn_warning(app: &CodecoApp, rollback: &RolledBack) -> String {
     format!(
         "this manifest has failed before, so only its numbers of replicas count ({rollback}); to try it again, change any \
-         other field, or run `codeco rollback --to {}`",
-        rollback.failed_generation
+         other field, or run `codeco rollback app/{} -n {} --to {}`",
+        app.metadata.name, app.metadata.namespace, rollback.failed_generation
     )
 }
 

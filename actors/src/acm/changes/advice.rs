@@ -66,7 +66,7 @@ fn step(reason: StatusReason) -> &'static str {
     use StatusReason as R;
     match reason {
         R::RolloutStopped => {
-            "look at the app's events to see why the new version failed, and apply a fixed one"
+            "look at the app's logs and events to see why the new version failed, and apply a fixed one"
         }
         R::JobFailed => "read the log to see why the run failed, and apply a fixed version",
         R::CrashLoop | R::ReplicaFailed => {
@@ -104,7 +104,7 @@ fn step(reason: StatusReason) -> &'static str {
              correct its selectors or add a node"
         }
         R::NoMatchingNode => {
-            "correct the selectors or requirements in its manifest, or label a node to match them"
+            "correct the selectors, host ports or other requirements in its manifest, or label a node to match them"
         }
         R::SourceLost | R::SourceUnknown => {
             "check the device or stream; the replica recovers when its source is back"
@@ -120,18 +120,19 @@ fn step(reason: StatusReason) -> &'static str {
             "start its home again or restore the network to it; running replicas are not affected"
         }
         R::DrainBlocked => {
-            "add or free a node that can run the replica, or scale its service to 0; `codeco uncordon` cancels the drain"
+            "if its data holds the replica, copy the data and set `dataPolicy: leaveBehind`; otherwise add or free a node \
+             that can run it, or scale its service to 0. `codeco uncordon` cancels the drain"
         }
         R::ReplacementBlocked => {
-            "raise `maxUnavailable` if the old copy must stop first; otherwise add or free a node that can run the \
-             new copy, or undo the change"
+            "if this message names `maxUnavailable`, raise it under `placement.disruptionBudget` and accept a short \
+             outage; if not, add or free a node that can run the new copy. Or undo the last change"
         }
         R::TwoHomes => {
             "start that machine again, or restore the network to it; the latest change then wins. An agent of that \
              cluster names the machine as the app's `Home`"
         }
         R::RolledBack => {
-            "the previous version is running again; read in the app's events why the new replicas did not stay ready, and \
+            "the previous version is running again; read in the app's logs and events why the new replicas did not stay ready, and \
              apply a fixed version"
         }
         R::ScalingImpaired => "fix the autoscaler's signal, or add capacity for its replicas",
@@ -142,7 +143,8 @@ fn step(reason: StatusReason) -> &'static str {
         | R::NextCopyStarting
         | R::ReportedByLeader
         | R::Other => {
-            "see why each cluster and node is ruled out, and change the manifest or the nodes accordingly"
+            "see why each cluster and node is ruled out. Restore any that is unreachable, or else change the manifest or \
+             the nodes; placement is retried automatically"
         }
     }
 }
@@ -173,6 +175,12 @@ pub(super) fn advise(
         }
         (StatusReason::JobFailed, _) => format!("{step}; or try again with `{}`", commands.on_app("run")),
         _ => step.to_owned(),
+    };
+    let next = match (problem.reason, &state.home) {
+        (StatusReason::RolloutStopped, Some(_)) => {
+            format!("{next}. Both need the app's home to be reachable")
+        }
+        _ => next,
     };
     Problem { next: Some(next), command: Some(commands.first(problem)), ..problem.clone() }
 }

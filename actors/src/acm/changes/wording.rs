@@ -98,6 +98,10 @@ pub(super) fn of_cluster(name: &ClusterName, step: &Step<'_, ClusterState>) -> O
     let was_unheard = matches!(before.health, ClusterHealth::Silent | ClusterHealth::Unknown);
     let health = match trouble {
         _ if (before.health, before.trouble) == (after.health, after.trouble) => None,
+        // A new leader counts only the nodes that have reported to it, and no later record corrects that number.
+        Some(_) if after.trouble == Some(ClusterTrouble::Nodes) && before.lead != after.lead => {
+            Some(tell(Warning, "has nodes that are unreachable or have yet to report"))
+        }
         Some(rest) => Some(tell(Warning, &rest)),
         None if was_unheard => Some(tell(Normal, "is reachable again")),
         None if is_starting(after) => None,

@@ -205,6 +205,18 @@ fn stopped_rollback_is_not_cured_by_another() {
 }
 
 #[test]
+fn member_that_is_not_the_home_says_that_a_rollback_needs_it() {
+    let mut case = Case::new();
+    case.lineage.failed_versions.push(web(0).0);
+    for home in [None, Some(Box::new(codeco_protocol::ids::MemberId(7)))] {
+        let is_elsewhere = home.is_some();
+        let state = AppState { home, ..case.judge(2, &[replica(P::Failed)]) };
+        case.member.log.set_app(WallTime(2), &app_key("a", 0), Some(state), Voice::Told, None);
+        assert_eq!(case.trouble(None).next.contains("home to be reachable"), is_elsewhere);
+    }
+}
+
+#[test]
 fn silent_hub_comes_first_and_an_agent_says_whose_changes_it_lists() {
     let mut case = Case::new();
     case.member.log.keeper.is_hub = false;
@@ -335,4 +347,21 @@ fn automatic_rollback_keeps_the_evidence_against_the_failed_version() {
         case.enter(at, &[replica(P::Running)]);
         assert!(case.trouble(None).message.ends_with("web has failed: exit status 3"));
     }
+}
+
+#[test]
+fn new_leader_does_not_call_nodes_unready_before_they_report() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut member = Member::start(folder.path(), 1);
+    let well = ClusterState { lead: Some("a".parse().unwrap()), ..cluster(ClusterHealth::Well, 2) };
+    let after_election = ClusterState {
+        lead: Some("b".parse().unwrap()),
+        trouble: Some(ClusterTrouble::Nodes),
+        ..cluster(ClusterHealth::Degraded, 3)
+    };
+    for (at, state) in [(2, well), (3, after_election)] {
+        member.log.set_cluster(WallTime(at), &cluster_name(0), Some(state), Voice::Told);
+    }
+    let messages = member.messages().join("; ");
+    assert!(messages.contains("yet to report") && !messages.contains("0 of 1"), "{messages}");
 }
