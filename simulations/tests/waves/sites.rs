@@ -84,6 +84,8 @@ pub(super) struct Fleet {
     pub(super) offered_bytes: usize,
     /// True if `apply` asks for the node's network, so that an old and a new copy never share a node.
     pub(super) uses_host_network: bool,
+    /// The time that a copy takes to become ready.
+    pub(super) start_takes: Micros,
     /// The copies that were told to stop, with their site and member; `None` while copies stop at once.
     stopping: Option<Vec<(usize, usize, ReplicaId, Token)>>,
     rules: Option<Arc<FleetRules>>,
@@ -142,6 +144,7 @@ impl Fleet {
             events: Vec::new(),
             offered_bytes: 0,
             uses_host_network: false,
+            start_takes: START,
             second: 0,
             stopping: None,
             rules: None,
@@ -194,7 +197,8 @@ impl Fleet {
             failover: None,
             first_nonce: self.now.0,
         };
-        let (ledger, out) = Ledger::recover(config, &node.journal, Incarnation(id(site, member).0));
+        let (ledger, out) =
+            Ledger::recover(config, &node.journal, Incarnation(id(site, member).0 + u128::from(self.now.0)));
         node.ledger = Some(ledger);
         self.carry_out_ledger(site, member, out);
         for input in [
@@ -566,7 +570,7 @@ impl Fleet {
                     if node.copies.contains_key(&key) {
                         continue;
                     }
-                    node.copies.insert(key.clone(), (image.clone(), Some(self.now + START)));
+                    node.copies.insert(key.clone(), (image.clone(), Some(self.now + self.start_takes)));
                     let before = self.sites[site].last_image.replace(image.clone());
                     let image = image.clone();
                     self.starts.push(Start {

@@ -2,6 +2,7 @@
 
 use codeco_placement::ledger::Maintenance::Draining;
 use codeco_protocol::api::RolloutPhase::{Complete, Stopped};
+use codeco_protocol::units::Micros;
 
 use super::sites::Fleet;
 use super::{installed, is_in};
@@ -27,6 +28,8 @@ fn too_large(sites: usize, nodes: usize, placement: &str) -> Fleet {
     fleet.run(30);
     fleet.edit(r#""image":"v1""#, r#""image":"v2","resources":{"requests":{"cpu":"999"}}"#);
     fleet.run(40);
+    // Several offers of the update reach a copy while it starts.
+    fleet.start_takes = Micros::from_secs(14);
     fleet
 }
 
@@ -187,12 +190,15 @@ fn cluster_of_a_surplus_copy_can_be_drained() {
 }
 
 #[test]
-fn update_that_fits_nowhere_blocks_no_drain_of_other_replicas() {
-    for (policy, rollout) in [("autonomous", ""), ("fence", ""), ("fence", WAVES)] {
-        let mut fleet = too_large(1, 4, &format!("replicas: 3, partitionPolicy: {policy}, {rollout}"));
-        fleet.maintain(0, 1, Draining);
-        fleet.run(60);
-        assert_eq!((fleet.images_on(0, 1).len(), count(&fleet, "v1")), (0, 3), "{policy}, {rollout}");
+fn update_that_fits_nowhere_blocks_no_drain() {
+    for (policy, rollout) in [("autonomous", ""), ("autonomous", WAVES), ("fence", ""), ("fence", WAVES)] {
+        for node in 0..2 {
+            let mut fleet = too_large(1, 4, &format!("replicas: 3, partitionPolicy: {policy}, {rollout}"));
+            fleet.maintain(0, node, Draining);
+            fleet.run(60);
+            let seen = (fleet.images_on(0, node).len(), count(&fleet, "v1"), fleet.starts.len());
+            assert_eq!(seen, (0, 3, 4), "{policy}, {rollout}, node {node}");
+        }
     }
 }
 
@@ -282,19 +288,23 @@ fn site_without_its_home_replaces_the_lost_old_copy_in_the_last_good_version() {
 #[test]
 fn replica_whose_update_fits_nowhere_fails_over_in_the_last_good_version() {
     for policy in ["autonomous", "fence"] {
-        for (is_cut_off, rollout) in [(false, ""), (true, ""), (true, WAVES)] {
+        for (nodes, is_cut_off, rollout) in [(3, false, ""), (3, true, ""), (3, true, WAVES), (1, true, "")] {
             let placement = format!("replicas: 1, partitionPolicy: {policy}, {rollout}");
-            let mut fleet = too_large(1, 3, &placement);
+            let case = format!("{placement}, {nodes} nodes, cut off: {is_cut_off}");
+            let mut fleet = too_large(1, nodes, &placement);
             fleet.sites[0].is_cut_off = is_cut_off;
-            let node = (0..3).find(|node| fleet.images_on(0, *node) == ["v1"]).unwrap();
+            let node = (0..nodes).find(|node| fleet.images_on(0, *node) == ["v1"]).unwrap();
             fleet.switch_node_off(0, node);
-            fleet.run(50);
-            assert_eq!(count(&fleet, "v1"), 1, "{placement}, cut off: {is_cut_off}");
+            fleet.run(40);
+            if nodes == 1 {
+                fleet.switch_node_on(0, node);
+            }
+            fleet.run(30);
+            assert_eq!(count(&fleet, "v1"), 1, "{case}");
 
             fleet.sites[0].is_cut_off = false;
-            let starts = fleet.starts.len();
             fleet.run(40);
-            assert_eq!((count(&fleet, "v1"), fleet.starts.len()), (1, starts), "{placement}");
+            assert_eq!((fleet.progress().available, fleet.starts.len()), (1, 2), "{case}");
             fleet.apply("v3", &placement);
             fleet.run_until(|fleet| count(fleet, "v3") == 1);
         }

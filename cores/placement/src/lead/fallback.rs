@@ -4,15 +4,16 @@
 //! the last good version to its offers, and the leader journals it. If the old copy is lost, its replacement gets that
 //! version. A copy that was stopped for the update is not replaced in this way, because its successor may just be slow.
 //!
-//! An update that only waits for room has not failed. Its replica falls back if it has no copy, and only the last good
-//! version fits.
+//! An update that only waits for room has not failed. Its replica falls back if it needs a node, after a failure or for
+//! a drain, and only the last good version fits.
 
 use codeco_protocol::extension::{Extension, numbers};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{ReplacePolicy, Rollback};
 use codeco_protocol::units::BootTime;
-use codeco_protocol::workload::FallbackVersion;
+use codeco_protocol::workload::{FallbackVersion, WorkloadSpec};
 
+use super::constraints::NodeRequest;
 use super::offers::Offer;
 use super::{Cause, Lead, LeadOutput, LeadRecord, Mandate, is_available};
 use crate::extensions::ExtensionChange;
@@ -22,6 +23,11 @@ use crate::rules::attempt::Stage;
 impl Mandate {
     fn fallback(&self) -> Option<FallbackVersion> {
         self.extensions.get("")
+    }
+
+    /// Returns this assignment with another version, to look for room for that.
+    fn with_version(&self, spec: WorkloadSpec, selector: Vec<(String, String)>) -> Self {
+        Self::new(self.epoch, self.mandate, spec, selector, self.context.clone(), self.rules.clone())
     }
 
     /// Returns `true` if an offer would stop a copy that is starting in the last good version, for the failed one.
@@ -42,11 +48,12 @@ impl Lead {
         let Some(m) = self.mandates.get(replica) else { return };
         let offered = offered.filter(|it| it.failed_generation == m.spec.generation);
         let is_of_use = |it: &FallbackVersion| {
-            if it.awaits_room {
-                m.change.waits_for.is_some() || m.search.unplaceable_reported
-            } else {
-                self.has_old_copy(replica, m) || self.has_lost_old_copy(replica, m)
-            }
+            self.has_old_copy(replica, m)
+                || if it.awaits_room {
+                    m.search.unplaceable_reported
+                } else {
+                    self.has_lost_old_copy(replica, m)
+                }
         };
         if m.fallback().as_ref() != offered && offered.is_none_or(is_of_use) {
             self.set_fallback(replica, offered, out);
@@ -61,13 +68,9 @@ impl Lead {
             let is_current = fallback.failed_generation == m.spec.generation && !m.recalled;
             let has_succeeded = is_available(m.placed.run) && m.placed.generation >= m.spec.generation;
             if is_current && !has_succeeded {
-                let is_too_early = if fallback.awaits_room {
-                    !self.fits_only_as(now, &replica, m, &fallback)
-                } else {
-                    self.has_old_copy(&replica, m)
-                        || matches!(m.stage, Stage::Reserving(_) | Stage::Committing(_))
-                };
-                if is_too_early {
+                let may_go_on = self.has_old_copy(&replica, m)
+                    || matches!(m.stage, Stage::Reserving(_) | Stage::Committing(_));
+                if (may_go_on || fallback.awaits_room) && !self.fits_only_as(now, &replica, m, &fallback) {
                     continue;
                 }
                 if !matches!(m.stage, Stage::Closing(_)) {
@@ -78,7 +81,7 @@ impl Lead {
         }
     }
 
-    /// Returns `true` if a replica is due for another search, and a node has room for its fallback alone.
+    /// Returns `true` if a replica needs a node, and there is room for its fallback alone.
     fn fits_only_as(
         &self,
         now: BootTime,
@@ -86,19 +89,51 @@ impl Lead {
         m: &Mandate,
         fallback: &FallbackVersion,
     ) -> bool {
-        let search = &m.search;
-        let is_due = m.stage == Stage::Idle && search.unplaceable_reported && search.next_try <= now;
-        if !is_due || search.last_rejection.is_some() {
-            return false;
-        }
-        let Some((spec, selector)) = fallback.contents() else { return false };
-        let earlier = Mandate::new(m.epoch, m.mandate, spec, selector, m.context.clone(), m.rules.clone());
-        let refused = m.excluded_nodes(&self.earmarked_nodes(now));
-        let fits = |it: &Mandate| {
-            let sites = self.sites(now, &it.node_request(replica, &refused));
-            score::rank(&sites, &it.spec.resources, &it.node_selector, it.context.profile).best().is_some()
+        let needs_node = match m.stage {
+            Stage::Idle => m.search.unplaceable_reported && m.search.next_try <= now,
+            _ => m.runs_generation(fallback.generation) && self.must_leave_node(replica),
         };
-        fits(&earlier) && !fits(m)
+        needs_node
+            && m.search.last_rejection.is_none()
+            && m.change.outgoing.is_none()
+            && fallback.contents().is_some_and(|(spec, selector)| {
+                self.has_room_for(now, replica, m, &m.with_version(spec, selector))
+                    && !self.has_room_for(now, replica, m, m)
+            })
+    }
+
+    /// Returns `true` if a replica that is moving off a drained node would get stuck by taking the offered version.
+    pub(super) fn would_block_move(&self, now: BootTime, offer: &Offer) -> bool {
+        let replica = &offer.replica;
+        let Some(m) = self.mandates.get(replica) else { return false };
+        let has_room = |version: &Mandate| self.has_room_for(now, replica, m, version);
+        offer.spec.generation > m.spec.generation
+            && !m.is_outdated()
+            && !m.spec.is_job()
+            && (m.moving_copy().is_some() || self.must_leave_node(replica))
+            && has_room(m)
+            && !has_room(&m.with_version(offer.spec.clone(), offer.node_selector.clone()))
+    }
+
+    /// Returns `true` if a node could run `version` once the present copy of `m` has stopped.
+    fn has_room_for(&self, now: BootTime, replica: &ReplicaId, m: &Mandate, version: &Mandate) -> bool {
+        let refused = m.excluded_nodes(&self.earmarked_nodes(now));
+        let request = version.node_request(replica, &refused);
+        let mut sites = self.sites(now, &request);
+        if let Some(copy) = m.stage.placement() {
+            sites.retain(|site| site.id != copy.node);
+            let in_place = NodeRequest { freed: Some(&m.placed.resources), ..request };
+            sites.extend(self.site(now, &in_place, copy.node).filter(|_| !self.must_leave_node(replica)));
+        }
+        score::rank(&sites, &version.spec.resources, &version.node_selector, m.context.profile)
+            .best()
+            .is_some()
+    }
+
+    /// Returns `true` if an unready copy of the last good version would be stopped for a version that fits nowhere.
+    pub(super) fn would_stop_in_vain(&self, now: BootTime, replica: &ReplicaId, m: &Mandate) -> bool {
+        m.fallback().is_some_and(|it| m.runs_generation(it.generation))
+            && !self.has_room_for(now, replica, m, m)
     }
 
     /// Returns `true` if a copy of an earlier version is wanted on a reachable node.

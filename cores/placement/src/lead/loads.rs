@@ -39,7 +39,9 @@ impl Member {
 impl Mandate {
     /// Returns the amounts with which the current copy counts on its node.
     pub(super) fn promise_and_request(&self) -> (&Resources, &Resources) {
-        if self.terms.admission.allows_trimming() || self.placed.resources != self.placed.requested {
+        let is_trimmed =
+            self.terms.admission.allows_trimming() || self.placed.resources != self.placed.requested;
+        if is_trimmed || self.is_outdated() {
             (&self.placed.resources, &self.placed.requested)
         } else {
             (&self.spec.resources, &self.spec.resources)
@@ -158,7 +160,8 @@ impl Lead {
         let others = member.held.keys().filter(|other| *other != replica);
         let uses = others.filter_map(|other| {
             let m = self.mandates.get(other)?;
-            let used = self.expected(other, &m.context, &m.spec.resources).peak_in(std::iter::once(hour.0));
+            let used =
+                self.expected(other, &m.context, m.promise_and_request().1).peak_in(std::iter::once(hour.0));
             Some((used.cpu, other, &m.context))
         });
         match uses.max_by_key(|(cpu, ..)| *cpu) {

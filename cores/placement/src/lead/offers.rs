@@ -208,7 +208,7 @@ impl Lead {
             return self.report_to_home(now, &replica, out);
         }
         let must_leave = self.must_leave_node(&replica);
-        let is_untried = self.is_version_untried(&offer);
+        let is_deferred = self.is_version_untried(&offer) || self.would_block_move(now, &offer);
         let has_owed_copy = self.has_running_owed_copy(&replica);
         let Some(mandate) = self.mandates.get_mut(&replica) else { return };
         // The permission is a policy and the token of the copy that it is for. One for an earlier copy does
@@ -242,7 +242,7 @@ impl Lead {
             matches!(mandate.stage, Stage::Committing(_)) && offer.spec.needs() != mandate.needs;
         let must_keep_version = mandate.is_committing_a_run()
             || is_committing_sources
-            || is_untried
+            || is_deferred
             || mandate.is_falling_back(&offer)
             || ((has_copy || replaces_lost_copy) && !is_permitted);
         let takes_new_spec = offer.spec.generation > mandate.spec.generation && !must_keep_version;

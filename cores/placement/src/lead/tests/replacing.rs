@@ -209,6 +209,21 @@ fn unready_copy_of_the_last_good_version_takes_an_update_that_has_not_failed() {
 }
 
 #[test]
+fn outdated_copy_counts_on_its_node_with_its_own_requests() {
+    let (mut harness, _) = serving(autonomous(1));
+    offer_spec(
+        &mut harness,
+        WorkloadSpec { resources: size(64_000), ..autonomous(2) },
+        ReplacePolicy::StopFirst,
+    );
+    let own = autonomous(1).resources;
+    assert_eq!(
+        (mandate(&harness).spec.generation, mandate(&harness).promise_and_request()),
+        (2, (&own, &own))
+    );
+}
+
+#[test]
 fn update_of_a_fence_replica_does_not_wait_for_its_former_node() {
     let (mut harness, _) = serving(fence(1));
     let sent = harness.advance(PAST_LEASE, N2, &[]);
