@@ -59,7 +59,7 @@ fn shortened_lease_makes_two_leads_unless_the_longest_vote_counts() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn changed_policy_runs_twice_unless_the_copy_keeps_its_own() {
-    assert_rule_is_needed(Rule::PolicyOfTheCopyCounts, Chore::ChangedPolicy, Invariant::Single, 1_666);
+    assert_rule_is_needed(Rule::PolicyOfTheCopyCounts, Chore::ChangedPolicy, Invariant::Single, 2_002);
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn restored_home_without_keepers_runs_twice_unless_it_hears_the_leads() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn restored_home_with_a_late_site_runs_twice_without_a_roll_call() {
-    assert_rule_is_needed(Rule::HomeCallsTheRoll, Chore::HomeBackupAlone, Invariant::Single, 2_918);
+    assert_rule_is_needed(Rule::HomeCallsTheRoll, Chore::HomeBackupAlone, Invariant::Single, 4_230);
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn new_rules_stop_pinned_copies_unless_their_labels_are_spared() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn cordon_blocks_a_rollout_unless_it_takes_no_slot() {
-    assert_manifests_need(Rule::CordonTakesNoSlot, Invariant::Converges, 1_276);
+    assert_manifests_need(Rule::CordonTakesNoSlot, Invariant::Converges, 411);
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn reopened_place_has_two_fence_copies_unless_it_keeps_its_index_or_awaits_its_c
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn waiting_change_unguards_a_fence_copy_unless_it_keeps_its_silence_limit() {
-    assert_manifests_need(Rule::CopyKeepsItsSilenceLimit, Invariant::LostAfter, 24);
+    assert_manifests_need(Rule::CopyKeepsItsSilenceLimit, Invariant::LostAfter, 614);
 }
 
 #[test]
@@ -312,7 +312,7 @@ fn spare_takes_an_untried_version_unless_it_awaits_proof() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn lead_that_misses_most_nodes_scales_down_unless_its_brake_parks_nothing() {
-    assert_scaling_needs(Rule::BrakeParksNothing, Invariant::Brakes, 22);
+    assert_scaling_needs(Rule::BrakeParksNothing, Invariant::Brakes, 1_608);
 }
 
 #[test]
@@ -373,7 +373,7 @@ fn change_to_each_source_skips_the_waves_unless_it_is_refused() {
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn deleted_application_returns_unless_the_latest_change_prevails() {
     let weakened = |seed| Rule::LatestChangePrevails.with_disabled(|| Draw::Manifests.search(seed)).err();
-    let failure = (1_053..2_000)
+    let failure = (1_613..2_000)
         .filter_map(weakened)
         .find(|failure| failure.violation.detail.contains("Delete,"))
         .expect("a violation without the rule");
