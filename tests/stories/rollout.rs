@@ -118,7 +118,7 @@ fn unplaceable_application_gets_a_reason_and_a_remedy() {
     let file = fleet.write_manifest("labelled", &labelled).unwrap();
     let reason = &fleet.plan(&file).unwrap().replicas[0].reason;
     let expected =
-        "3 candidates: 3 lack label disk=nvme; it would fit with one node with label disk=nvme and ";
+        "3 candidates: 3 lack label disk=nvme; it would fit on another node with label disk=nvme and ";
     assert!(reason.starts_with(expected), "{reason}");
     // Retry, because `apply` warns about a late bid instead if a cluster answers slowly.
     let warned = fleet.until("`apply` to warn why the replica waits", |fleet| {

@@ -460,7 +460,7 @@ fn infeasible_manifests_are_explained() {
         (
             "placement: {nodeSelector: {gpu: a100}}",
             "1",
-            "3 lack label gpu=a100; it would fit with one node with label",
+            "3 lack label gpu=a100; it would fit on another node with label",
         ),
         (
             "placement: {clusterSelector: {tier: cloud}}",

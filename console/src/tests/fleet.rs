@@ -256,7 +256,7 @@ pub(super) fn planned() -> Vec<PlannedReplica> {
         candidates: cluster_decision().candidates,
     };
     let reason =
-        "2 candidates: 2 lack label disk=ssd; it would fit with one node with label disk=ssd".to_owned();
+        "2 candidates: 2 lack label disk=ssd; it would fit on another node with label disk=ssd".to_owned();
     let waiting = PlannedReplica {
         index: 1,
         action: PlannedAction::Wait,

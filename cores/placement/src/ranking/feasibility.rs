@@ -212,7 +212,7 @@ fn remedies(wanted: &Resources, reasons: &[(String, FilterReason)]) -> Vec<Strin
         _ => None,
     });
     if let Some(label) = label {
-        remedies.push(format!("with one node with label {label} and {wanted} free"));
+        remedies.push(format!("on another node with label {label} and {wanted} free"));
     }
     remedies.extend(remedies_of_demands(reasons));
     if let Some((name, _)) = reasons.iter().find(|(_, reason)| *reason == FilterReason::Cordoned) {
@@ -294,8 +294,8 @@ mod tests {
         assert_eq!(
             explain(&wanted, &found),
             "12 candidates: 7 lack label x=y, 3 have less than 4 cpu free (largest free: 2500m on \
-             edge-1/node-2), 2 unreachable for 9.0 s; it would fit with cpu: 2500m (on edge-1/node-2), or with \
-             one node with label x=y and cpu 4, memory 1Mi free"
+             edge-1/node-2), 2 unreachable for 9.0 s; it would fit with cpu: 2500m (on edge-1/node-2), or on \
+             another node with label x=y and cpu 4, memory 1Mi free"
         );
     }
 
