@@ -96,6 +96,11 @@ impl Term {
 )]
 pub struct MandateId(pub u64);
 
+impl MandateId {
+    /// The id of no assignment. In the answer to a contact request it says that the replica has another home now.
+    pub const DISOWNED: Self = Self(0);
+}
+
 /// One attempt of a lead to place a replica on one incarnation of one node. Never reused within a term.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize, Default,

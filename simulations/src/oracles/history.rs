@@ -254,7 +254,7 @@ impl History {
         let Some((it, mandate)) = scene.elector(leader).zip(scene.mandate_on(leader, replica)) else {
             return false;
         };
-        let answered = it.lead().last_home_contact(mandate.home.owner);
+        let answered = it.lead().last_home_contact(mandate);
         let specs = self.processes(scene, replica).map(|(_, it)| &it.workload.spec).chain([&mandate.spec]);
         let mut limits =
             specs.filter(|it| it.partition == PartitionPolicy::Fence).filter_map(|it| it.lost_after);

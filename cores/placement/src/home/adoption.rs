@@ -298,6 +298,11 @@ impl Home {
         // Forget the mandates that pass to the successor, so that the deletion recalls only the others.
         for (replica, mandate) in common {
             if let Some(entry) = app.replicas.get_mut(&(replica.service.clone(), replica.index)) {
+                // A leader that has not heard of the successor still asks this home whether the copy may run.
+                let mut all = entry.mandate.iter().chain(&entry.lost);
+                if let Some(held) = all.find(|held| held.id == *mandate && held.silence_limit.is_some()) {
+                    self.written_off.add(replica, MandateId::DISOWNED, &held.cluster);
+                }
                 entry.mandate = entry.mandate.take().filter(|held| held.id != *mandate);
                 entry.lost.retain(|held| held.id != *mandate);
                 entry.update_last_cluster();

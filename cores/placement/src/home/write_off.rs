@@ -4,6 +4,8 @@
 //! returns anyway, the home's answer to its lead lists them as void, and copies that need this answer cannot
 //! run before it. Its other copies are ended because of the application's tombstone, the record of its
 //! deletion.
+//!
+//! The replicas that have passed to another home are listed here too, under [`MandateId::DISOWNED`].
 
 use std::collections::{BTreeMap, BTreeSet};
 

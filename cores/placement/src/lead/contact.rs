@@ -5,6 +5,8 @@
 //! The limit is part of the workload's specification, so it reaches a leader that knows a copy only from its
 //! node. Changing it therefore causes a rollout.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
 use codeco_protocol::messages::{ControlMessage, HeldPhase};
 use codeco_protocol::token::{Epoch, MandateId, Term};
@@ -32,6 +34,13 @@ pub(super) enum RunPermission {
     Expired,
 }
 
+/// A replica's contact with a home that no longer manages it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Disowned {
+    /// The send time of the last request that the home answered before it said so.
+    last_contact: Option<BootTime>,
+}
+
 impl Mandate {
     /// Returns the limit that an outdated `fence` copy was started with. It holds until the copy has ended,
     /// whatever the specification that waits to replace it says.
@@ -56,7 +65,7 @@ impl Lead {
         }
         let Some(limit) = m.silence_limit() else { return RunPermission::Allowed };
         let asking_since = self.first_report_at.unwrap_or(now).max(m.holds.rehomed_at);
-        match self.contacts.get(&m.home.owner).and_then(|contact| contact.until(limit)) {
+        match self.last_home_contact(m).map(|at| at + limit) {
             Some(until) if now < until => RunPermission::Allowed,
             // The home has a quarter of a lease for its first answer.
             None if now < asking_since + Micros(self.config.lease.duration.0 / 4) => RunPermission::Pending,
@@ -73,15 +82,19 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         if let Some(m) = self.mandates.get_mut(&replica).filter(|m| m.home.owner != home.owner) {
-            m.holds.rehomed_at = now;
+            (m.holds.rehomed_at, m.holds.disowned) = (now, None);
         }
         self.record(LeadRecord::Rehomed { replica: replica.clone(), home }, out);
         out.push(LeadOutput::Note(LeadNote::Rehomed(replica, home)));
     }
 
-    /// Returns the send time of the last request that `home` has answered.
+    /// Returns the send time of the last request that a replica's home has answered while it managed the replica.
     #[must_use]
-    pub fn last_home_contact(&self, home: MemberId) -> Option<BootTime> {
+    pub fn last_home_contact(&self, m: &Mandate) -> Option<BootTime> {
+        m.holds.disowned.map_or_else(|| self.last_answer_of(m.home.owner), |it| it.last_contact)
+    }
+
+    fn last_answer_of(&self, home: MemberId) -> Option<BootTime> {
         // With a limit of zero, `until` is the send time itself.
         self.contacts.get(&home).and_then(|contact| contact.until(Micros(0)))
     }
@@ -97,7 +110,7 @@ impl Lead {
 
     /// Sends contact requests to the homes of replicas that have a `lost_after` limit.
     pub(super) fn send_contact_requests(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
-        let mut homes: std::collections::BTreeMap<MemberId, Micros> = std::collections::BTreeMap::new();
+        let mut homes: BTreeMap<MemberId, Micros> = BTreeMap::new();
         for (_, m) in self.mandates.awake() {
             if let Some(limit) = m.spec.lost_after.into_iter().chain(m.limit_of_copy()).min() {
                 let shortest_limit = homes.entry(m.home.owner).or_insert(limit);
@@ -138,17 +151,29 @@ impl Lead {
         if term != self.term {
             return;
         }
+        let mut disowned = BTreeSet::new();
         for (replica, mandate) in reassigned {
             let held = self.mandates.get(&replica);
-            if held.is_some_and(|m| m.home.owner == from && m.mandate == mandate && !m.recalled) {
+            if mandate == MandateId::DISOWNED {
+                disowned.insert(replica);
+            } else if held.is_some_and(|m| m.home.owner == from && m.mandate == mandate && !m.recalled) {
                 self.record(LeadRecord::Recalled { replica: replica.clone() }, out);
                 self.close_if_unwanted(now, &replica, out);
             }
         }
+        let last_contact = self.last_answer_of(from);
         if self.contacts.get_mut(&from).is_some_and(|contact| contact.on_answer(nonce)) {
             // Resume this home's suspended replicas, except those that still need its confirmation.
             self.mandates.for_each_awake(|replica, m| {
-                if m.home.owner == from && !m.holds.unconfirmed && std::mem::take(&mut m.holds.suspended) {
+                if m.home.owner != from {
+                    return;
+                }
+                if disowned.contains(replica) {
+                    m.holds.disowned.get_or_insert(Disowned { last_contact });
+                    return;
+                }
+                m.holds.disowned = None;
+                if !m.holds.unconfirmed && std::mem::take(&mut m.holds.suspended) {
                     m.search.next_try = now;
                     out.push(LeadOutput::Note(LeadNote::HomeBack(replica.clone())));
                 }
@@ -196,6 +221,6 @@ impl Lead {
     /// Returns the time at which the next permission to run expires.
     pub(super) fn next_permission_expiry(&self) -> Option<BootTime> {
         let running = self.mandates.awake().filter(|(_, m)| !m.holds.suspended);
-        running.filter_map(|(_, m)| self.contacts.get(&m.home.owner)?.until(m.silence_limit()?)).min()
+        running.filter_map(|(_, m)| Some(self.last_home_contact(m)? + m.silence_limit()?)).min()
     }
 }

@@ -230,6 +230,8 @@ pub(super) struct PlacementHolds {
     pub(super) suspended: bool,
     /// The time at which the assignment last passed to another home in this term.
     pub(super) rehomed_at: BootTime,
+    /// Set once the home has said that the replica has another one. Its later answers permit nothing.
+    pub(super) disowned: Option<super::contact::Disowned>,
     /// True if its last copy was left on a lost node, or may be on a node that has not reported in this term.
     pub(super) on_missing_node: bool,
     /// True once an event has reported that the brake holds this replica.

@@ -116,3 +116,20 @@ fn former_hub_that_has_completed_a_deletion_hears_of_the_take_over_from_a_standb
         |note: &HomeNote| matches!(note, HomeNote::ChangeConflict { kept: HOME, discarded: OLD, .. });
     assert!(old.notes.iter().any(is_conflict), "{:?}", old.notes);
 }
+
+#[test]
+fn former_home_tells_a_leader_that_it_no_longer_manages_a_replica() {
+    let mut spec = adoptable(PartitionPolicy::Fence);
+    spec.services[0].spec.lost_after = Some(Micros::from_secs(20));
+    let mut old = Fixture::for_member(OLD, vec![]);
+    let asked = old.apply(spec);
+    old.answer_bids(&asked, EAST);
+    let common = vec![(replica(0), MandateId(1))];
+    old.home.replay(&HomeRecord::Retired { app: AppUid(1), common });
+    old.home.replay(&HomeRecord::Removed { app: AppUid(1) });
+
+    let mut restarted = Fixture::for_member(OLD, old.home.snapshot());
+    let sent = restarted.receive(EAST, M::Watch { nonce: 7, term: term(1, EAST), allowance: Micros(0) });
+    let lost = vec![(replica(0), MandateId::DISOWNED)];
+    assert!(sent.contains(&(EAST, M::Watched { nonce: 7, term: term(1, EAST), lost })), "{sent:?}");
+}

@@ -93,6 +93,26 @@ fn fence_replica_stops_only_after_its_home_is_silent_for_the_limit() {
 }
 
 #[test]
+fn answers_of_a_former_home_neither_keep_a_copy_running_nor_restart_it() {
+    let mut harness = Harness::with_lost_after();
+    let token = harness.token();
+    let next_second = |harness: &mut Harness, held: Vec<HeldBrief>| {
+        let mut sent = harness.tick_after(Micros::from_secs(1));
+        let nonce = contact_nonce(&sent).unwrap();
+        sent.extend(harness.send_contact_answer(nonce, vec![(replica(), MandateId::DISOWNED)]));
+        harness.request_lease(N2, 800, vec![]);
+        sent.extend(harness.request_lease(N1, 900, held));
+        sent
+    };
+    let held = harness.held(token);
+    assert_eq!((1..=30).find(|_| has_close(&next_second(&mut harness, held.clone()))), Some(20));
+    harness.send_closed(N1, token, ClosedReason::Stopped);
+    for _ in 0..3 {
+        assert_eq!(find_reserve(&next_second(&mut harness, vec![])), None);
+    }
+}
+
+#[test]
 fn mandate_reassigned_by_its_home_is_closed_and_returned() {
     let mut harness = Harness::with_lost_after();
     let token = harness.token();
@@ -190,7 +210,7 @@ fn leader_wakes_at_the_limit_to_stop_the_copy_and_reports_the_homes_return_once(
     let (token, asked_at) = (harness.token(), harness.now);
     harness.advance(Micros::from_millis(19_500), N1, &[brief(token)]);
     harness.tick_after(Micros::from_millis(400));
-    assert_eq!(harness.lead.last_home_contact(HOME), Some(asked_at));
+    assert_eq!(harness.lead.last_home_contact(harness.lead.mandates().next().unwrap().1), Some(asked_at));
     assert_eq!(harness.lead.next_tick(harness.now), asked_at + LIMIT);
     assert!(has_close(&harness.tick_after(Micros::from_millis(100))));
     for _ in 0..2 {
