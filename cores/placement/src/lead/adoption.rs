@@ -168,11 +168,12 @@ impl Lead {
 
     /// Returns the held `autonomous` copy if it was placed before `token`. This happens if it was adopted
     /// while the later copy's node was silent. Of two copies that run without a lease, the one placed last
-    /// stays.
+    /// stays, unless the other is with the replica's data.
     fn earlier_autonomous_copy(&self, replica: &ReplicaId, token: Token) -> Option<Placement> {
         let m = self.mandates.get(replica).filter(|m| m.spec.partition == PartitionPolicy::Autonomous)?;
         let is_same_mandate = (m.epoch, m.mandate) == (token.epoch, token.mandate);
         match m.stage {
+            Stage::Held(p) if self.tied_node(replica).is_some_and(|data| data.id == p.node) => None,
             Stage::Held(p) if is_same_mandate && !m.recalled && p.token < token => Some(p),
             _ => None,
         }

@@ -487,6 +487,26 @@ fn earlier_copy_that_returns_does_not_draw_a_replica_away_from_its_newer_data() 
     }
 }
 
+#[test]
+fn later_copy_that_never_served_does_not_draw_a_replica_away_from_its_data() {
+    let spec = WorkloadSpec { partition: PartitionPolicy::Autonomous, ..with_volume(HOST_PATH) };
+    let mut site = Site::starting(spec.clone(), |_| {});
+    let first_copy = site.copy;
+    let first_node = site.switch_off(N1);
+    assert_eq!(site.start_next(), Some(N2));
+    let later = HeldBrief { run: RunPhase::Starting, ..brief(site.copy.unwrap().1) };
+    site.switch_off(N2);
+    site.nodes.insert(N1, NodeFacts { free: size(0), ..first_node });
+    site.copy = first_copy;
+    site.elect_another();
+    assert_eq!(site.start_next(), None);
+    assert_eq!(site.harness.lead.tied_node(&replica()).map(|node| node.id), Some(N1));
+
+    site.harness.request_lease(N2, 700, vec![later.clone()]);
+    site.harness.send_report(N2, 0, vec![HeldReplica { brief: later, spec }]);
+    assert_eq!(site.harness.stage().placement().map(|copy| (copy.node, copy.token)), first_copy);
+}
+
 /// Returns the pod specs that a journal holds.
 fn pod_specs(journal: &[LeadRecord]) -> Vec<&str> {
     let pod_specs = journal.iter().filter_map(|record| match record {
