@@ -25,6 +25,10 @@ impl Mandate {
         self.extensions.get("")
     }
 
+    fn has_updated(&self) -> bool {
+        is_available(self.placed.run) && self.placed.generation >= self.spec.generation
+    }
+
     /// Returns this assignment with another version, to look for room for that.
     fn with_version(&self, spec: WorkloadSpec, selector: Vec<(String, String)>) -> Self {
         Self::new(self.epoch, self.mandate, spec, selector, self.context.clone(), self.rules.clone())
@@ -48,12 +52,11 @@ impl Lead {
         let Some(m) = self.mandates.get(replica) else { return };
         let offered = offered.filter(|it| it.failed_generation == m.spec.generation);
         let is_of_use = |it: &FallbackVersion| {
-            self.has_old_copy(replica, m)
-                || if it.awaits_room {
-                    m.search.unplaceable_reported
-                } else {
-                    self.has_lost_old_copy(replica, m)
-                }
+            if it.awaits_room {
+                !m.recalled && !m.has_updated()
+            } else {
+                self.has_old_copy(replica, m) || self.has_lost_old_copy(replica, m)
+            }
         };
         if m.fallback().as_ref() != offered && offered.is_none_or(is_of_use) {
             self.set_fallback(replica, offered, out);
@@ -66,8 +69,7 @@ impl Lead {
         for (replica, fallback) in Vec::from_iter(stored) {
             let Some(m) = self.mandates.get(&replica) else { continue };
             let is_current = fallback.failed_generation == m.spec.generation && !m.recalled;
-            let has_succeeded = is_available(m.placed.run) && m.placed.generation >= m.spec.generation;
-            if is_current && !has_succeeded {
+            if is_current && !m.has_updated() {
                 let may_go_on = self.has_old_copy(&replica, m)
                     || matches!(m.stage, Stage::Reserving(_) | Stage::Committing(_));
                 if (may_go_on || fallback.awaits_room) && !self.fits_only_as(now, &replica, m, &fallback) {
