@@ -309,7 +309,7 @@ impl Fleet {
             let mut plans: Vec<PlanView> = serde_json::from_str(&text).map_err(|e| format!("{e}: {text}"))?;
             // The output must hold exactly one plan.
             let plan = plans.pop().filter(|_| plans.is_empty()).ok_or("not one plan")?;
-            let has_late_bid = plan.warnings.iter().any(|warning| warning.contains("did not bid in time"));
+            let has_late_bid = plan.warnings.iter().any(|warning| warning.contains("did not answer in time"));
             if has_late_bid { Err(text) } else { Ok(plan) }
         })
     }

@@ -146,7 +146,13 @@ impl MemberFleet {
     /// Injects a fault into the named node, or into this process.
     pub(super) async fn inject(&self, member: String, request: FaultSpec) -> Result<(), ApiError> {
         let refused = |why: String| {
-            error(409, codes::FAULT_REFUSED, Some(format!("member/{member}")), why, "nothing was done")
+            error(
+                409,
+                codes::FAULT_REFUSED,
+                Some(format!("member/{member}")),
+                why,
+                "nothing was done to this member",
+            )
         };
         let other = self.find_other_process(&member).await?;
         let fault = self.resolve_fault(&request).await?;
@@ -154,14 +160,25 @@ impl MemberFleet {
         let unreached = match self.member.shared_state.link(id) {
             Some(link) => match inspect(&link, &InspectRequest::Fault(fault)).await {
                 Ok(_) => return Ok(()),
-                Err(why) => format!("node {name}: {why}"),
+                Err(why) => {
+                    let next = "unless the node has refused it, the fault may still take effect; see `codeco get nodes`";
+                    error(
+                        409,
+                        codes::FAULT_REFUSED,
+                        Some(format!("member/{member}")),
+                        format!("node {name}: {why}"),
+                        next,
+                    )
+                }
             },
-            None => format!("node {name} is not connected; an injected network fault expires by itself"),
+            None => {
+                refused(format!("node {name} is not connected; an injected network fault expires by itself"))
+            }
         };
         // A cut spares the node's API. Only a healing may be repeated there, since the first order may have arrived.
         match request {
-            FaultSpec::Heal => Err(self.refer_to_node(&name, refused(unreached)).await),
-            _ => Err(refused(unreached)),
+            FaultSpec::Heal => Err(self.refer_to_node(&name, unreached).await),
+            _ => Err(unreached),
         }
     }
 

@@ -112,7 +112,9 @@ impl MemberFleet {
         }
         warnings.extend(data_warnings);
         warnings.extend(window_warning(&closed));
-        warnings.extend(silent.iter().map(|cluster| format!("cluster {cluster} did not bid in time")));
+        warnings.extend(silent.iter().map(|cluster| {
+            format!("cluster {cluster} did not answer in time, so it is left out of this preview")
+        }));
         let has_changes = old_generation != Some(generation);
         if purpose == Purpose::Check {
             replicas.iter_mut().for_each(|planned| planned.decision = None);

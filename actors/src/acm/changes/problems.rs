@@ -196,7 +196,7 @@ fn predicate(reason: StatusReason, row: &ReplicaView) -> String {
         R::NoLeader => format!("may still be running, but {cluster} has no leader"),
         R::HomeUnreachable => "has no known node, and its home is unreachable".into(),
         R::SourceUnknown => "is running, but the state of its source is not known".into(),
-        R::DrainBlocked => format!("blocks the drain of {node}, because no other node can take it over"),
+        R::DrainBlocked => format!("blocks a drain, because no other node can take it over from {node}"),
         R::ReplacementBlocked => "cannot be replaced".into(),
         _ => "is not ready".into(),
     }

@@ -156,7 +156,7 @@ impl Workloads {
                     &replica,
                     EventType::Warning,
                     "BackOff",
-                    format!("container {container} has exited, and restarts{when}; see its log"),
+                    format!("container {container} has exited or failed to start, and restarts{when}; `codeco describe` shows the cause"),
                 );
                 RuntimeFact::Starting
             }
