@@ -109,3 +109,15 @@ fn successor_that_fails_in_a_drain_is_no_stopped_rollout() {
     fleet.run_until(is_stalled);
     assert!(is_stopped(&fleet));
 }
+
+#[test]
+fn server_that_starts_slowly_leaves_a_drained_site() {
+    let mut fleet = Fleet::new(2, 1);
+    fleet.start_takes = codeco_protocol::units::Micros::from_secs(30);
+    fleet.apply("v1", "replicas: 1");
+    fleet.run(40);
+    let site = *fleet.running("v1").first().unwrap();
+    fleet.maintain_site(site, Draining);
+    fleet.run(50);
+    assert_eq!((fleet.copies()[site], fleet.progress().available, fleet.starts.len()), (0, 1, 2));
+}

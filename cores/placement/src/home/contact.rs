@@ -313,11 +313,17 @@ impl Home {
         let blocks_repair = |held: &HomeMandate| {
             service.spec.partition == PartitionPolicy::Fence && held.is_stuck(&service.spec)
         };
+        // A successor in a drain may just be slow to start, and another try would be no faster.
+        let is_replacement_broken = if self.drained.contains(&original.cluster) {
+            has_failed(replacement)
+        } else {
+            replacement.is_broken(&service.spec)
+        };
         let original_stays = match service.on_reconnect {
             _ if is_replacement_silent => true,
             _ if blocks_repair(original) => false,
             // Waiting for a broken replacement would keep both, and its update could not go to the original's cluster.
-            _ if replacement.is_broken(&service.spec) && self.is_serving(original) => true,
+            _ if is_replacement_broken && self.is_serving(original) => true,
             _ if is_original_spent => false,
             _ if self.drained.contains(&original.cluster) => false,
             _ if original.is_parked() != replacement.is_parked() => replacement.is_parked(),
