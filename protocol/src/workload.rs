@@ -272,6 +272,12 @@ impl FallbackVersion {
         Self { failed_generation, generation, contents, awaits_room: false }
     }
 
+    /// Returns this fallback for an update that has not failed.
+    #[must_use]
+    pub fn awaiting_room(self) -> Self {
+        Self { awaits_room: true, ..self }
+    }
+
     /// Returns the specification and the node selector; `None` if they are damaged.
     #[must_use]
     pub fn contents(&self) -> Option<(WorkloadSpec, Vec<(String, String)>)> {

@@ -67,7 +67,7 @@ pub(super) fn restore(app: &mut App, records: &[HomeRecord]) {
                 }
                 (StatusReason::ReplacementBlocked, Some(held)) => {
                     let reason = group.message.clone();
-                    held.waits_for = Some(WaitsFor { reason, awaits_data: false, must_stop_first: true });
+                    held.waits_for = Some(WaitsFor { reason, must_stop_first: true, ..WaitsFor::default() });
                 }
                 _ => replica.waiting = Some(Unplaced::new(reason, &group.message)),
             }

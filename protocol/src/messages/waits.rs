@@ -17,6 +17,9 @@ pub struct WaitsFor {
     /// True if the next copy can start only once this one has stopped.
     #[prost(bool, tag = "3")]
     pub must_stop_first: bool,
+    /// True if the copy has to leave its node, whatever becomes of its update.
+    #[prost(bool, tag = "4")]
+    pub must_leave_node: bool,
 }
 
 impl Content for WaitsFor {

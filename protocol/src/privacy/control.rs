@@ -169,7 +169,7 @@ mod tests {
         let bid = ControlMessage::Bid { request: 1, term: Term::default(), cluster, lines: vec![line] };
         let mut fields = Extensions::of(&Promises { may_trim: true, copies: Vec::new() });
         fields
-            .set(&WaitsFor { reason: "269m are free".to_owned(), awaits_data: true, must_stop_first: false })
+            .set(&WaitsFor { reason: "269m are free".to_owned(), awaits_data: true, ..WaitsFor::default() })
             .unwrap();
         fields.set(&LastRejection::new("evicted at 269Mi", 1)).unwrap();
         fields.insert(Extension { number: numbers::UNASSIGNED, bytes: vec![1].into() }).unwrap();
@@ -177,7 +177,7 @@ mod tests {
         let text = format!("{bid:?}");
         assert!(!text.contains("731") && !text.contains("269") && text.contains("Insufficient"), "{text}");
         let wait =
-            WaitsFor { reason: "[private] are free".to_owned(), awaits_data: true, must_stop_first: false };
+            WaitsFor { reason: "[private] are free".to_owned(), awaits_data: true, ..WaitsFor::default() };
         let mut expected = Extensions::of(&wait);
         expected.set(&LastRejection::new("evicted at [private]", 1)).unwrap();
         assert_eq!(fields, expected);

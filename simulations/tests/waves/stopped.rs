@@ -1,6 +1,6 @@
 //! A stopped rollout is a safe state: failovers, scaling and drains go on in the last good version.
 
-use codeco_placement::ledger::Maintenance::Draining;
+use codeco_placement::ledger::Maintenance::{Draining, Open};
 use codeco_protocol::api::RolloutPhase::{Complete, Stopped};
 use codeco_protocol::units::Micros;
 
@@ -21,16 +21,34 @@ fn stalled(sites: usize, nodes: usize, placement: &str) -> Fleet {
     fleet
 }
 
-/// Returns a fleet whose update from `v1` requests more CPU than any node has.
-fn too_large(sites: usize, nodes: usize, placement: &str) -> Fleet {
-    let mut fleet = Fleet::new(sites, nodes);
-    fleet.apply("v1", placement);
-    fleet.run(30);
-    fleet.edit(r#""image":"v1""#, r#""image":"v2","resources":{"requests":{"cpu":"999"}}"#);
-    fleet.run(40);
-    // Several offers of the update reach a copy while it starts.
-    fleet.start_takes = Micros::from_secs(14);
-    fleet
+/// Returns fleets whose update from `v1` requests more CPU than any node has, each with its description. They differ in
+/// their policy, in having waves, and in whether such an update was rolled back before.
+fn too_large(sites: usize, nodes: usize, placement: &str) -> Vec<(Fleet, String)> {
+    let mut fleets = Vec::new();
+    for (policy, rollout) in [("autonomous", ""), ("autonomous", WAVES), ("fence", ""), ("fence", WAVES)] {
+        for tries in [1, 2] {
+            let placement = format!("{placement}, partitionPolicy: {policy}, {rollout}");
+            let mut fleet = Fleet::new(sites, nodes);
+            for _ in 0..tries {
+                fleet.apply("v1", &placement);
+                fleet.run(40);
+                fleet.edit(r#""image":"v1""#, r#""image":"v2","resources":{"requests":{"cpu":"999"}}"#);
+                fleet.run(40);
+            }
+            // Several offers of the update reach a copy while it starts.
+            fleet.start_takes = Micros::from_secs(14);
+            fleets.push((fleet, format!("{placement}, try {tries}")));
+        }
+    }
+    fleets
+}
+
+/// Asserts that a fixed version replaces all copies that can be reached.
+fn assert_fix_rolls_out(fleet: &mut Fleet) {
+    fleet.start_takes = Micros::from_secs(2);
+    let json = fleet.app().spec.manifest_json.replace("999", "1").replace(r#""v2""#, r#""v3""#);
+    fleet.apply_text(&json, false);
+    fleet.run_until(|fleet| fleet.progress().current == fleet.progress().wanted && count(fleet, "v3") > 0);
 }
 
 fn count(fleet: &Fleet, image: &str) -> usize {
@@ -190,14 +208,42 @@ fn cluster_of_a_surplus_copy_can_be_drained() {
 }
 
 #[test]
-fn update_that_fits_nowhere_blocks_no_drain() {
-    for (policy, rollout) in [("autonomous", ""), ("autonomous", WAVES), ("fence", ""), ("fence", WAVES)] {
-        for node in 0..2 {
-            let mut fleet = too_large(1, 4, &format!("replicas: 3, partitionPolicy: {policy}, {rollout}"));
+fn update_that_fits_nowhere_blocks_no_drain_of_a_node() {
+    for (mut fleet, case) in too_large(1, 4, "replicas: 3") {
+        for node in 0..3 {
+            let (starts, moves) = (fleet.starts.len(), fleet.images_on(0, node).len());
             fleet.maintain(0, node, Draining);
+            fleet.run(80);
+            let seen = (fleet.images_on(0, node).len(), count(&fleet, "v1"), fleet.starts.len() - starts);
+            assert_eq!(seen, (0, 3, moves), "{case}, node {node}");
+            fleet.maintain(0, node, Open);
+        }
+        // The drains have passed the update from one replica to another.
+        fleet.sites[0].is_cut_off = true;
+        (0..4).filter(|node| *node != 2).for_each(|node| {
+            fleet.switch_node_off(0, node);
             fleet.run(60);
-            let seen = (fleet.images_on(0, node).len(), count(&fleet, "v1"), fleet.starts.len());
-            assert_eq!(seen, (0, 3, 4), "{policy}, {rollout}, node {node}");
+            assert_eq!(count(&fleet, "v1"), 3, "{case}, without node {node}");
+            fleet.switch_node_on(0, node);
+            fleet.run(30);
+        });
+    }
+}
+
+#[test]
+fn update_that_fits_nowhere_blocks_no_drain_that_empties_a_site() {
+    for is_whole_site in [true, false] {
+        for (mut fleet, case) in too_large(2, 1, "replicas: 1") {
+            let site = *fleet.running("v1").first().unwrap();
+            if is_whole_site {
+                fleet.maintain_site(site, Draining);
+            } else {
+                fleet.maintain(site, 0, Draining);
+            }
+            fleet.run(100);
+            let seen = (fleet.copies()[site], count(&fleet, "v1"), fleet.starts.len());
+            assert_eq!(seen, (0, 1, 2), "{case}, whole site: {is_whole_site}");
+            assert_fix_rolls_out(&mut fleet);
         }
     }
 }
@@ -287,11 +333,9 @@ fn site_without_its_home_replaces_the_lost_old_copy_in_the_last_good_version() {
 
 #[test]
 fn replica_whose_update_fits_nowhere_fails_over_in_the_last_good_version() {
-    for policy in ["autonomous", "fence"] {
-        for (nodes, is_cut_off, rollout) in [(3, false, ""), (3, true, ""), (3, true, WAVES), (1, true, "")] {
-            let placement = format!("replicas: 1, partitionPolicy: {policy}, {rollout}");
-            let case = format!("{placement}, {nodes} nodes, cut off: {is_cut_off}");
-            let mut fleet = too_large(1, nodes, &placement);
+    for (nodes, is_cut_off) in [(3, false), (3, true), (1, true)] {
+        for (mut fleet, case) in too_large(1, nodes, "replicas: 1") {
+            let case = format!("{case}, {nodes} nodes, cut off: {is_cut_off}");
             fleet.sites[0].is_cut_off = is_cut_off;
             let node = (0..nodes).find(|node| fleet.images_on(0, *node) == ["v1"]).unwrap();
             fleet.switch_node_off(0, node);
@@ -305,20 +349,19 @@ fn replica_whose_update_fits_nowhere_fails_over_in_the_last_good_version() {
             fleet.sites[0].is_cut_off = false;
             fleet.run(40);
             assert_eq!((fleet.progress().available, fleet.starts.len()), (1, 2), "{case}");
-            fleet.apply("v3", &placement);
-            fleet.run_until(|fleet| count(fleet, "v3") == 1);
+            assert_fix_rolls_out(&mut fleet);
         }
     }
 }
 
 #[test]
 fn replica_whose_update_fits_nowhere_leaves_a_lost_site_in_the_last_good_version() {
-    let mut fleet = too_large(2, 1, "replicas: 1, lostAfter: 10s");
-    let lost = fleet.running("v1");
-    fleet.switch_off(&lost);
-    fleet.run_until(|fleet| !fleet.running("v1").is_subset(&lost));
-    fleet.apply("v3", "replicas: 1, lostAfter: 10s");
-    fleet.run_until(|fleet| count(fleet, "v3") == 1);
+    for (mut fleet, _) in too_large(2, 1, "replicas: 1, lostAfter: 10s") {
+        let lost = fleet.running("v1");
+        fleet.switch_off(&lost);
+        fleet.run_until(|fleet| !fleet.running("v1").is_subset(&lost));
+        assert_fix_rolls_out(&mut fleet);
+    }
 }
 
 #[test]

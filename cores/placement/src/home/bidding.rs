@@ -403,7 +403,7 @@ impl Home {
         // reported a conflict.
         let ends_roll_call =
             app.asks_every_cluster(now, key) && self.veto(now, app, &demand.replica, bidding).is_none();
-        let may_ask_in_last_good = current_mandate.is_none() && self.may_ask_in_last_good(app, key);
+        let may_ask_in_last_good = self.may_ask_in_last_good(app, key);
         match chosen {
             Some(_) => self.clear_uplink_requests(key, uid),
             None => self.ask_for_uplinks(key, uid),

@@ -229,15 +229,16 @@ impl Home {
 
     /// Returns the version with which a leader replaces the old copy of a stalled update if that copy is lost.
     pub(super) fn fallback(&self, app: &App, key: &Key, held: &HomeMandate) -> Option<FallbackVersion> {
-        let newest = app.service(&key.0).filter(|_| app.last_good.contains_key(key.0.as_str()))?;
+        let (last_good, newest) = app.last_good.get(key.0.as_str()).zip(app.service(&key.0))?;
         let (generation, running) = (newest.spec.generation, held.reported_generation());
         let is_picked = held.rolling.is_some_and(|pick| pick.generation == generation);
         // A `fence` copy never serves beside its successor.
         let has_failed = app.has_failed_version(newest)
             && newest.spec.partition != PartitionPolicy::Fence
             && (is_picked || running == Some(generation) || app.rejection_of(key).is_some());
+        // After a rollback, a copy has the last good version under an earlier generation.
         let may_lack_room = is_picked
-            && running.is_some_and(|running| app.is_last_good(newest, running))
+            && running.is_some_and(|running| running <= last_good.service.spec.generation)
             && (held.waits_for.is_some() || !self.is_serving(held));
         if !has_failed && !may_lack_room {
             return None;
@@ -245,12 +246,11 @@ impl Home {
         let facts = self.clusters.get(&held.cluster)?;
         let good = app.last_good_for(key, &held.cluster).filter(|good| facts.suits(&good.service))?;
         let spec = app.spec_for_offer(newest, key, &held.cluster, good.workload_in(&held.cluster, newest));
-        let mut fallback = FallbackVersion::new(generation, spec, &app.selector(&good.service, key.1));
-        fallback.awaits_room = !has_failed;
-        Some(fallback)
+        let fallback = FallbackVersion::new(generation, spec, &app.selector(&good.service, key.1));
+        Some(if has_failed { fallback } else { fallback.awaiting_room() })
     }
 
-    /// Returns the version for which a replica without an assignment asks a cluster, in place of the newest one. While
+    /// Returns the version for which a replica asks a cluster, in place of the newest one. While
     /// the newest may be tried after a decline, the bid is for that.
     pub(super) fn stand_in_for_bid<'a>(
         &self,
@@ -260,19 +260,25 @@ impl Home {
     ) -> Option<&'a LastGood> {
         app.last_good.get(key.0.as_str())?;
         let (newest, entry) = app.service(&key.0).zip(app.replicas.get(key))?;
-        let is_sure = entry.mandate.is_none()
-            && (entry.asks_in_last_good || app.has_failed_version(newest) || self.is_updating(app, newest));
+        let is_sure = entry.asks_in_last_good
+            || (entry.mandate.is_none() && (app.has_failed_version(newest) || self.is_updating(app, newest)));
         let next = is_sure.then(|| HomeMandate::new(app.next_mandate_id(key), cluster.clone()))?;
         self.stand_in(app, key, &next)
     }
 
-    /// Returns `true` if a replica that has had a place may look for one in the last good version, after bids for the
-    /// newest one have failed.
+    /// Returns `true` if a replica that has lost its place, or must leave it for a drain, may look for one in the last
+    /// good version after bids for the newest one have failed.
     pub(super) fn may_ask_in_last_good(&self, app: &App, key: &Key) -> bool {
-        let last_cluster = app.replicas.get(key).and_then(|entry| entry.last_cluster.as_ref());
-        last_cluster.is_some_and(|cluster| {
-            app.last_good_for(key, cluster).is_some() && self.stand_in_for_bid(app, key, cluster).is_none()
-        })
+        let Some(entry) = app.replicas.get(key) else { return false };
+        let is_drained = |held: &HomeMandate| {
+            self.drained.contains(&held.cluster)
+                || held.waits_for.as_ref().is_some_and(|it| it.must_leave_node)
+        };
+        entry.mandate.as_ref().is_none_or(is_drained)
+            && entry.last_cluster.as_ref().is_some_and(|cluster| {
+                app.last_good_for(key, cluster).is_some()
+                    && self.stand_in_for_bid(app, key, cluster).is_none()
+            })
     }
 
     /// Returns `true` while a replica is being updated to the newest version, and nothing holds that up.

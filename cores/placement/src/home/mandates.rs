@@ -380,6 +380,7 @@ impl Home {
             now + Micros(ASK_SOON.0 * stretch).min(ASK_AGAIN)
         };
         held.set_phase(now, report.run);
+        let is_first_report = held.accepted.is_none();
         if held.accepted.as_ref() != Some(&report.accepted) {
             held.readiness.begin_copy();
         }
@@ -398,7 +399,7 @@ impl Home {
             self.reset_bounds(replica, mandate, generation, out);
         }
         if let Some(entry) = self.replica_mut(replica) {
-            entry.asks_in_last_good = false;
+            entry.asks_in_last_good &= !is_first_report;
             // A new assignment begins without a rejection, so the last one stands until its version serves.
             entry.rejection = report.rejection.map(Box::new).or(entry.rejection.take());
             entry.rejection.take_if(|it| is_available(report.run) && generation >= it.generation);
@@ -504,8 +505,9 @@ impl Home {
         }
         let reason = declined.unwrap_or_else(|| "returned".into());
         if let Some(entry) = self.replica_mut(replica) {
-            (entry.next_try, entry.asks_in_last_good) = (now, false);
+            entry.next_try = now;
             if !recalled {
+                entry.asks_in_last_good = false;
                 if entry.mandate.is_none() {
                     entry.waiting =
                         Some(super::Unplaced::declined(&reason, format!("{cluster} returned it: {reason}")));

@@ -25,6 +25,11 @@ impl Mandate {
         self.extensions.get("")
     }
 
+    /// Returns `true` if the held copy is no later than `generation`. After a rollback it may be earlier, and the same.
+    pub(super) fn runs_no_later_than(&self, generation: u64) -> bool {
+        matches!(self.stage, Stage::Held(_)) && self.placed.generation <= generation
+    }
+
     fn has_updated(&self) -> bool {
         is_available(self.placed.run) && self.placed.generation >= self.spec.generation
     }
@@ -42,7 +47,8 @@ impl Mandate {
 }
 
 impl Lead {
-    /// Journals the fallback that an offer has, or forgets the one that it no longer has.
+    /// Journals the fallback that an offer has. Without one the update has not failed, or is no longer permitted, but
+    /// the assignment still has its version, which may fit nowhere.
     pub(super) fn note_fallback(
         &mut self,
         replica: &ReplicaId,
@@ -50,16 +56,20 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         let Some(m) = self.mandates.get(replica) else { return };
-        let offered = offered.filter(|it| it.failed_generation == m.spec.generation);
-        let is_of_use = |it: &FallbackVersion| {
-            if it.awaits_room {
-                !m.recalled && !m.has_updated()
-            } else {
-                self.has_old_copy(replica, m) || self.has_lost_old_copy(replica, m)
-            }
+        let stored = m.fallback();
+        let without_failure = || stored.clone().map(FallbackVersion::awaiting_room);
+        let Some(offered) =
+            offered.filter(|it| it.failed_generation == m.spec.generation).cloned().or_else(without_failure)
+        else {
+            return;
         };
-        if m.fallback().as_ref() != offered && offered.is_none_or(is_of_use) {
-            self.set_fallback(replica, offered, out);
+        let is_of_use = if offered.awaits_room {
+            !m.recalled && !m.has_updated()
+        } else {
+            self.has_old_copy(replica, m) || self.has_lost_old_copy(replica, m)
+        };
+        if is_of_use && stored.as_ref() != Some(&offered) {
+            self.set_fallback(replica, Some(&offered), out);
         }
     }
 
@@ -93,7 +103,7 @@ impl Lead {
     ) -> bool {
         let needs_node = match m.stage {
             Stage::Idle => m.search.unplaceable_reported && m.search.next_try <= now,
-            _ => m.runs_generation(fallback.generation) && self.must_leave_node(replica),
+            _ => m.runs_no_later_than(fallback.generation) && self.must_leave_node(replica),
         };
         needs_node
             && m.search.last_rejection.is_none()
@@ -109,10 +119,13 @@ impl Lead {
         let replica = &offer.replica;
         let Some(m) = self.mandates.get(replica) else { return false };
         let has_room = |version: &Mandate| self.has_room_for(now, replica, m, version);
+        let has_fallen_back = m.reporting.rollback.is_some_and(|it| it.restored == m.spec.generation);
+        let has_successor =
+            if has_fallen_back { m.change.outgoing.is_some() } else { m.moving_copy().is_some() };
         offer.spec.generation > m.spec.generation
-            && !m.is_outdated()
+            && (has_fallen_back || !m.is_outdated())
             && !m.spec.is_job()
-            && (m.moving_copy().is_some() || self.must_leave_node(replica))
+            && (has_successor || self.must_leave_node(replica))
             && has_room(m)
             && !has_room(&m.with_version(offer.spec.clone(), offer.node_selector.clone()))
     }
@@ -134,7 +147,7 @@ impl Lead {
 
     /// Returns `true` if an unready copy of the last good version would be stopped for a version that fits nowhere.
     pub(super) fn would_stop_in_vain(&self, now: BootTime, replica: &ReplicaId, m: &Mandate) -> bool {
-        m.fallback().is_some_and(|it| m.runs_generation(it.generation))
+        m.fallback().is_some_and(|it| m.runs_no_later_than(it.generation))
             && !self.has_room_for(now, replica, m, m)
     }
 

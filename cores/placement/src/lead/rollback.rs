@@ -120,7 +120,7 @@ impl Lead {
         // The rejections of the failed version say nothing against this one.
         (m.search.rejections, m.search.next_try, m.search.unplaceable_reported) = (0, now, false);
         m.search.refused.clear();
-        if !m.runs_generation(rollback.restored) {
+        if !m.runs_no_later_than(rollback.restored) {
             m.search.cause = cause;
             m.stage.close();
             m.placed.next_send = now;

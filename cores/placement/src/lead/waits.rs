@@ -94,6 +94,7 @@ impl Lead {
                 reason,
                 awaits_data: awaited_data.is_some(),
                 must_stop_first: of_replacement == Some(&WaitReason::StopNotAllowed),
+                must_leave_node: self.must_leave_node(replica),
             });
         }
         if let Some(rejection) = m.search.last_rejection.as_deref() {

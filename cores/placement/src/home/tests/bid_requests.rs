@@ -51,7 +51,7 @@ fn replicas_that_wait_for_their_data_take_the_places_of_their_zone_in_order() {
     place_where(&mut fixture, spec, |lead, replica| (lead == EAST) == (replica.index == 0));
     for index in 0..2 {
         let held = fixture.home.replica_mut(&replica(index)).unwrap().mandate.as_mut().unwrap();
-        held.waits_for = Some(WaitsFor { reason: String::new(), awaits_data: true, must_stop_first: false });
+        held.waits_for = Some(WaitsFor { reason: String::new(), awaits_data: true, ..WaitsFor::default() });
     }
     let counted = |(_, message): (MemberId, M)| match message.into_parts().0 {
         M::Offer { replica, rules, .. } => Some((replica.index, rules.zones_elsewhere.len())),

@@ -251,7 +251,7 @@ fn home_keeps_the_reason_of_the_latest_report() {
         number: next_report_number(),
         uplink: Default::default(),
     };
-    let wait = WaitsFor { reason: "it waits for its data".into(), awaits_data: true, must_stop_first: false };
+    let wait = WaitsFor { reason: "it waits for its data".into(), awaits_data: true, ..WaitsFor::default() };
     let fields = Extensions::of(&wait);
     let received = report.with_fields(fields).known_part(&mut 0).unwrap();
     fixture.receive(EAST, received);

@@ -201,8 +201,7 @@ fn old_copy_that_has_just_moved_does_not_count_as_lost() {
 fn unready_copy_of_the_last_good_version_takes_an_update_that_has_not_failed() {
     let (mut harness, token) = serving(autonomous(1));
     harness.request_lease(N1, 900, vec![HeldBrief { run: RunPhase::Starting, ..brief(token) }]);
-    let mut fallback = FallbackVersion::new(2, autonomous(1), &[]);
-    fallback.awaits_room = true;
+    let fallback = FallbackVersion::new(2, autonomous(1), &[]).awaiting_room();
     let offer = harness.offer(1, 2, PartitionPolicy::Autonomous);
     harness.receive(HOME, offer.with_fields(Extensions::of(&fallback)));
     assert_eq!(mandate(&harness).spec.generation, 2);

@@ -166,7 +166,7 @@ pub(crate) fn control() -> Vec<ControlMessage> {
     messages.extend(plain.into_iter().map(|message| message.with_fields(rollback.clone())));
     let accepted = messages.iter().find(|message| matches!(message, M::Accepted { .. })).cloned();
     let mut waits_for =
-        Extensions::of(&WaitsFor { reason: "no room".into(), awaits_data: true, must_stop_first: false });
+        Extensions::of(&WaitsFor { reason: "no room".into(), awaits_data: true, ..WaitsFor::default() });
     let _ = waits_for.set(&LastRejection::new("no such Secret", 2));
     messages.extend(accepted.map(|accepted| accepted.with_fields(waits_for)));
     let apps = Namesakes::new(APP, APP);
