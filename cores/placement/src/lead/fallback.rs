@@ -114,20 +114,24 @@ impl Lead {
             })
     }
 
-    /// Returns `true` if a replica that is moving off a drained node would get stuck by taking the offered version.
+    /// Returns `true` if a replica is on its way to another node, and would get stuck by taking the offered version.
     pub(super) fn would_block_move(&self, now: BootTime, offer: &Offer) -> bool {
         let replica = &offer.replica;
         let Some(m) = self.mandates.get(replica) else { return false };
+        if offer.spec.generation <= m.spec.generation || m.spec.is_job() {
+            return false;
+        }
         let has_room = |version: &Mandate| self.has_room_for(now, replica, m, version);
-        let has_fallen_back = m.reporting.rollback.is_some_and(|it| it.restored == m.spec.generation);
-        let has_successor =
-            if has_fallen_back { m.change.outgoing.is_some() } else { m.moving_copy().is_some() };
-        offer.spec.generation > m.spec.generation
-            && (has_fallen_back || !m.is_outdated())
-            && !m.spec.is_job()
-            && (has_successor || self.must_leave_node(replica))
-            && has_room(m)
-            && !has_room(&m.with_version(offer.spec.clone(), offer.node_selector.clone()))
+        let fall = Rollback { restored: m.spec.generation, newest: offer.spec.generation };
+        let is_moving = if m.reporting.rollback != Some(fall) {
+            !m.is_outdated() && (m.moving_copy().is_some() || self.must_leave_node(replica)) && has_room(m)
+        } else if m.stage == Stage::Idle {
+            // Otherwise every offer would undo the fallback.
+            true
+        } else {
+            (m.change.outgoing.is_some() || self.must_leave_node(replica)) && has_room(m)
+        };
+        is_moving && !has_room(&m.with_version(offer.spec.clone(), offer.node_selector.clone()))
     }
 
     /// Returns `true` if a node could run `version` once the present copy of `m` has stopped.

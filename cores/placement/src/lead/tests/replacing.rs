@@ -208,6 +208,21 @@ fn unready_copy_of_the_last_good_version_takes_an_update_that_has_not_failed() {
 }
 
 #[test]
+fn replica_that_has_fallen_back_and_lacks_a_node_takes_no_version_without_room() {
+    let (mut harness, token) = serving(autonomous(1));
+    harness.request_lease(N2, 0, vec![]);
+    harness
+        .receive(N1, M::Closed { replica: replica(), token, reason: ClosedReason::Stopped, free: size(0) });
+    let rollback = codeco_protocol::messages::Rollback { restored: 1, newest: 2 };
+    harness.lead.mandates.get_mut(&replica()).unwrap().reporting.rollback = Some(rollback);
+    assert_eq!(harness.stage(), Stage::Idle);
+    for (generation, taken) in [(2, 1), (3, 3)] {
+        offer_spec(&mut harness, autonomous(generation), ReplacePolicy::Keep);
+        assert_eq!(mandate(&harness).spec.generation, taken);
+    }
+}
+
+#[test]
 fn outdated_copy_counts_on_its_node_with_its_own_requests() {
     let (mut harness, _) = serving(autonomous(1));
     offer_spec(
