@@ -89,12 +89,14 @@ fn check_order(
     // An update that is not ready is abandoned if its predecessor is drained, lost or evicted.
     let holds_up_drain = processes()
         .any(|(host, it)| it.workload.token < token && history.was_node_drained(host, &it.workload));
-    let is_out = |other| history.is_given_up(other, copy);
     let kept = history.predecessor(replica, token).filter(|old| !ordered.contains(&(replica.clone(), *old)));
     let is_evicted = kept.is_some_and(|old| processes().all(|(_, it)| it.workload.token != old));
-    let holds_up_failover = is_evicted || scene.neighbours(host).any(is_out);
-    // A drain anywhere may need the disruption budget that a broken copy uses up.
-    let holds_budget = (0..scene.host_count()).any(|other| history.was_drained(scene, other, copy));
+    let holds_up_failover =
+        is_evicted || scene.neighbours(host).any(|other| history.is_given_up(other, copy));
+    // A drain anywhere, or the preemption of a sibling, may need the disruption budget that a broken copy uses up.
+    let is_preempted = |it: &Workload| history.has_cause(&it.replica, it.token, StopCause::Preempted);
+    let holds_budget = (0..scene.host_count()).any(|other| history.was_drained(scene, other, copy))
+        || scene.copies().any(|(_, it)| it.workload.replica.app == replica.app && is_preempted(&it.workload));
     let is_abandoned = !process.serves(replica)
         && (holds_up_drain || ((holds_up_failover || holds_budget) && is_broken(&copy.spec)));
     let causes =
