@@ -148,7 +148,11 @@ fn reapply<E: Environment>(world: &mut E, mut target: Target) -> Result<Effect, 
         let app = target.stored(world)?;
         Some((app.generation, app.spec.services.iter().map(|it| it.spec.bound()).collect::<Vec<_>>()))
     };
-    let before = state(world);
+    // A leader may have objects from a later change at another home, which an apply here replaces.
+    let own = target.stored(world).and_then(|app| app.spec.services.first()?.spec.in_place_version());
+    let held = (0..world.cluster_count()).filter_map(|it| world.lead(it)).flat_map(|it| it.mandates());
+    let latest = held.filter(|(it, _)| it.app == target.uid).filter_map(|(_, it)| it.spec.in_place_version());
+    let before = if latest.max() > own { None } else { state(world) };
     let effect = world.apply_target(&target, &[])?;
     if let Some(((before, old_bounds), (after, new_bounds))) = before.zip(state(world)) {
         // An apply catches up with a source class or a released channel that has changed since.
