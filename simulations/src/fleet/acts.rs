@@ -14,7 +14,7 @@ use super::net::{MILLION, MachineSet};
 use super::scenario::{Act, FaultKind};
 use super::world::{Core, Event, World};
 use crate::engine::invariant::{Invariant, Violation};
-use crate::operations::leaders;
+use crate::operations::{Environment as _, leaders};
 use crate::oracles::Fate;
 use crate::places::Scene;
 
@@ -352,14 +352,6 @@ impl World {
         self.command_all_homes(|home, now, out| _ = home.cluster_lost(now, &name, out))?;
         self.log.line(self.now, format_args!("operator says {name} is lost"));
         Ok(())
-    }
-
-    pub(crate) fn set_maintenance(&mut self, host: usize, maintenance: Maintenance) -> Result<(), Violation> {
-        if self.machines[host].node.is_none() {
-            return Ok(());
-        }
-        self.counts.drains += u64::from(maintenance != Maintenance::Open);
-        self.feed_ledger(host, LedgerInput::Maintenance(maintenance))
     }
 
     pub(crate) fn set_cluster_drained(&mut self, cluster: usize, drained: bool) -> Result<(), Violation> {

@@ -6,7 +6,7 @@ use std::ops::Range;
 use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_placement::home::{App, Binding, Home, HomeOutput};
 use codeco_placement::lead::{Lead, LeadOutput};
-use codeco_placement::ledger::LedgerInput;
+use codeco_placement::ledger::{LedgerInput, Maintenance};
 use codeco_protocol::ids::{ClusterName, MemberId, ServiceName};
 use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::{PartitionPolicy, Workload};
@@ -133,10 +133,15 @@ impl Environment for World {
     }
 
     fn tell_ledger(&mut self, host: usize, input: LedgerInput) -> Result<(), Violation> {
-        match input {
-            LedgerInput::Maintenance(state) => self.set_maintenance(host, state),
-            _ => self.feed_ledger(host, input),
+        self.feed_ledger(host, input)
+    }
+
+    fn set_maintenance(&mut self, host: usize, maintenance: Maintenance) -> Result<(), Violation> {
+        if self.machines[host].node.is_none() {
+            return Ok(());
         }
+        self.counts.drains += u64::from(maintenance != Maintenance::Open);
+        self.feed_ledger(host, LedgerInput::Maintenance(maintenance))
     }
 
     fn tell_elector(&mut self, host: usize, input: ElectorInput) -> Result<(), Violation> {

@@ -68,6 +68,7 @@ pub(crate) trait Environment: Scene + Sized {
     fn note_crash(&mut self, _host: usize, _copy: &Workload) {}
     fn count_guard_kill(&mut self);
     fn tell_ledger(&mut self, host: usize, input: LedgerInput) -> Result<(), Violation>;
+    fn set_maintenance(&mut self, host: usize, maintenance: Maintenance) -> Result<(), Violation>;
     fn tell_elector(&mut self, host: usize, input: ElectorInput) -> Result<(), Violation>;
 
     fn is_home_idle(&self, home: usize) -> bool;
@@ -152,14 +153,14 @@ pub(crate) fn give_common(
     host: usize,
 ) -> Result<Effect, Violation> {
     match order {
-        Order::Cordon => world.tell_ledger(host, LedgerInput::Maintenance(Maintenance::Cordoned))?,
+        Order::Cordon => world.set_maintenance(host, Maintenance::Cordoned)?,
         Order::DrainNode => {
             world.note_disturbance();
             let now = world.now();
             if let Some(oracle) = &mut world.shared().oracles.bad_version {
                 oracle.note_drain(now, host);
             }
-            world.tell_ledger(host, LedgerInput::Maintenance(Maintenance::Draining))?;
+            world.set_maintenance(host, Maintenance::Draining)?;
         }
         Order::UncordonNode => {
             let is_closed =
@@ -167,7 +168,7 @@ pub(crate) fn give_common(
             let closed: Vec<usize> = world.hosts().filter(is_closed).collect();
             let Some(host) = world.rng().choice(closed) else { return Ok(Effect::Void) };
             world.note_disturbance();
-            world.tell_ledger(host, LedgerInput::Maintenance(Maintenance::Open))?;
+            world.set_maintenance(host, Maintenance::Open)?;
         }
         Order::Rebalance => {
             world.note_disturbance();

@@ -3,7 +3,7 @@
 //! A schedule is one simulated run. Its chore, if it has one, is a special operator action that it tests.
 
 use codeco_placement::home::AppSpec;
-use codeco_placement::ledger::{LedgerInput, Maintenance};
+use codeco_placement::ledger::Maintenance;
 use codeco_protocol::extension::{Extension, Extensions, numbers};
 use codeco_protocol::ids::AppName;
 use codeco_protocol::messages::Profile;
@@ -101,17 +101,6 @@ impl World {
         let maintenance =
             [Maintenance::Open, Maintenance::Cordoned, Maintenance::Draining][self.rng.usize(0..3)];
         self.set_maintenance(node, maintenance)
-    }
-
-    pub(crate) fn set_maintenance(&mut self, node: usize, maintenance: Maintenance) -> Result<(), Violation> {
-        if self.nodes[node].ledger.is_none() {
-            return Ok(());
-        }
-        self.counts.drains += u64::from(maintenance != Maintenance::Open);
-
-        let id = self.nodes[node].config.id;
-        self.log.line(self.now, format_args!("operator sets {id:?} to {maintenance:?}"));
-        self.feed_ledger(node, LedgerInput::Maintenance(maintenance))
     }
 
     /// Uncordons all nodes. Nodes that are down are uncordoned when they restart.

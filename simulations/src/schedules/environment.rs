@@ -6,7 +6,7 @@ use std::ops::Range;
 use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_placement::home::{App, Home, HomeOutput};
 use codeco_placement::lead::{Lead, LeadOutput};
-use codeco_placement::ledger::LedgerInput;
+use codeco_placement::ledger::{LedgerInput, Maintenance};
 use codeco_protocol::ids::{ClusterName, MemberId, ServiceName};
 use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::Workload;
@@ -141,10 +141,18 @@ impl Environment for World {
     }
 
     fn tell_ledger(&mut self, host: usize, input: LedgerInput) -> Result<(), Violation> {
-        match input {
-            LedgerInput::Maintenance(state) => self.set_maintenance(host, state),
-            _ => self.feed_ledger(host, input),
+        self.feed_ledger(host, input)
+    }
+
+    fn set_maintenance(&mut self, node: usize, maintenance: Maintenance) -> Result<(), Violation> {
+        if self.nodes[node].ledger.is_none() {
+            return Ok(());
         }
+        self.counts.drains += u64::from(maintenance != Maintenance::Open);
+
+        let id = self.nodes[node].config.id;
+        self.log.line(self.now, format_args!("operator sets {id:?} to {maintenance:?}"));
+        self.feed_ledger(node, LedgerInput::Maintenance(maintenance))
     }
 
     fn tell_elector(&mut self, host: usize, input: ElectorInput) -> Result<(), Violation> {

@@ -10,6 +10,7 @@ use codeco_protocol::ids::Incarnation;
 use codeco_protocol::units::BootTime;
 
 use crate::engine::invariant::{Invariant, Violation};
+use crate::operations::Environment as _;
 use crate::oracles::journals;
 use crate::places::Scene;
 use crate::schedules::environment::FIRST_HOME;

@@ -11,6 +11,7 @@ use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::Micros;
 
 use crate::engine::invariant::Violation;
+use crate::operations::Environment as _;
 use crate::oracles::Restore;
 use crate::places::Scene;
 use crate::schedules::hosts::{Core, member_id};
