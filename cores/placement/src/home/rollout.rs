@@ -73,7 +73,7 @@ struct Planner<'a> {
     may_remove: bool,
     /// True if the newest version has stalled and serves nowhere.
     has_failed_everywhere: bool,
-    /// True if a serving copy has to stop for a drain, with no successor beside it.
+    /// True if a serving copy has to stop for a drain or a preemption, with no successor beside it.
     drain_needs_budget: bool,
     step: RolloutStep,
 }
@@ -533,7 +533,8 @@ impl Home {
             // A copy whose update fits nowhere is reported as leaving too.
             let is_updating =
                 held.rolling.is_some_and(|pick| Some(pick.generation) > held.reported_generation());
-            (is_surplus || stops_first) && !is_updating && self.is_leaving(held) && self.is_serving(held)
+            let must_leave = held.leaving != DrainOutlook::NotDraining || self.must_leave_cluster(held);
+            (is_surplus || stops_first) && !is_updating && must_leave && self.is_serving(held)
         });
         let mut planner = Planner {
             home: self,
