@@ -116,7 +116,7 @@ impl<S: Scene> Judged<'_, S> {
         let awaits_group = rollout.as_ref().is_some_and(|view| view.phase == RolloutPhase::Waiting)
             && app.spec.manifest_json.contains("\"group\"")
             && !current.any(|copy| scene.cluster_of(copy.0) == CANARY && is_wanted(copy))
-            && !self.has_parked_first(CANARY);
+            && !(self.has_parked_first(CANARY) && scene.is_cluster_selected(CANARY, service));
         let may_stay = |host, copy| {
             self.keeps_lost_source(host, copy) || self.is_unknown(scene.place_of(host, copy).spot)
         };
