@@ -1,6 +1,7 @@
 //! The requests that users send to the home of an application.
 
 use codeco_placement::home::{App, AppSpec, Binding, Home, Progress, RolloutWait};
+use codeco_placement::lead::Lead;
 use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{CodecoApp, RolloutPhase};
 use codeco_protocol::ids::{AppUid, ServiceName};
@@ -150,7 +151,7 @@ fn reapply<E: Environment>(world: &mut E, mut target: Target) -> Result<Effect, 
     };
     // A leader may have objects from a later change at another home, which an apply here replaces.
     let own = target.stored(world).and_then(|app| app.spec.services.first()?.spec.in_place_version());
-    let held = (0..world.cluster_count()).filter_map(|it| world.lead(it)).flat_map(|it| it.mandates());
+    let held = (0..world.cluster_count()).filter_map(|it| world.lead(it)).flat_map(Lead::mandates);
     let latest = held.filter(|(it, _)| it.app == target.uid).filter_map(|(_, it)| it.spec.in_place_version());
     let before = if latest.max() > own { None } else { state(world) };
     let effect = world.apply_target(&target, &[])?;
