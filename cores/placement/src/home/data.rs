@@ -326,12 +326,13 @@ impl Home {
     ) {
         let app = self.app(replica.app).filter(|app| !app.deleting);
         let Some(entry) = app.and_then(|app| app.replica(&replica.service, replica.index)) else { return };
-        let Some(held) = entry.mandate.as_ref().filter(|held| held.id == mandate && entry.place().is_none())
-        else {
+        let service = app.and_then(|app| app.service(&replica.service));
+        // A replica remembers its place from an earlier version with `each`, but is no longer bound to it.
+        let has_place = entry.place().is_some() && service.is_none_or(|it| it.spec.each().is_some());
+        let Some(held) = entry.mandate.as_ref().filter(|held| held.id == mandate && !has_place) else {
             return;
         };
         // A home that has restarted cannot tell whether a copy has served, or whether its version had the volumes.
-        let service = app.and_then(|app| app.service(&replica.service));
         let may_have_data =
             entry.data == DataCluster::Unknown && service.is_some_and(ServiceSpec::stays_with_data);
         if may_have_data || entry.has_data_in(&held.cluster) {

@@ -352,6 +352,17 @@ fn recalled_replica_waits_for_the_cluster_of_its_data_also_after_a_restart_of_it
 }
 
 #[test]
+fn recall_with_data_is_journalled_for_a_replica_that_once_had_a_place() {
+    let mut fixture = Fixture::with_data(DataPolicy::Stay);
+    for pin in [Some(Pin { cluster: cluster(EAST), node: None }), None] {
+        fixture.home.replay(&HomeRecord::Pinned { replica: replica(0), pin });
+    }
+    fixture.apply(with_claim(0, DataPolicy::Stay));
+    fixture.return_mandate(EAST, 0);
+    assert_eq!(fixture.data_cluster_after_restart(), Some(cluster(EAST)));
+}
+
+#[test]
 fn replica_that_a_restarted_home_recalls_before_it_is_ready_again_waits_for_its_cluster() {
     let mut fixture = Fixture::from_journal(Fixture::with_data(DataPolicy::Stay).journal);
     fixture.apply(with_claim(0, DataPolicy::Stay));
