@@ -5,8 +5,8 @@ use std::sync::Arc;
 use codeco_protocol::api::{ComplianceRule, FleetRules, rules_against};
 use codeco_protocol::messages::{AppContext, Demand, FilterReason, NodeFacts};
 
-use super::Lead;
 use super::offers::Offer;
+use super::{Lead, Mandate};
 
 impl Lead {
     pub(crate) fn set_fleet_rules(&mut self, rules: Option<Arc<FleetRules>>) {
@@ -48,5 +48,18 @@ impl Lead {
             &self.config.cluster,
         );
         here.and_then(|()| rules.check_workload(&offer.spec)).err()
+    }
+
+    /// Returns `true` if the rules would refuse an assignment that was accepted before them.
+    pub(super) fn is_forbidden(&self, m: &Mandate) -> bool {
+        self.fleet_rules.as_ref().is_some_and(|rules| {
+            let here = rules.check_cluster(
+                &m.context.namespace,
+                &m.context.demands,
+                &m.rules.regions,
+                &self.config.cluster,
+            );
+            here.and_then(|()| rules.check_workload(&m.spec)).is_err()
+        })
     }
 }

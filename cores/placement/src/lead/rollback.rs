@@ -60,7 +60,8 @@ impl Lead {
         }
         let Some(rollback) = offer.rollback.filter(|rollback| m.may_follow(*rollback)) else { return offer };
         let has_later_spec = m.spec.generation > rollback.restored;
-        if has_later_spec && self.rule_against_offer(&offer).is_some() {
+        // If the rules forbid the withdrawn version too, refusing would only keep that for a failover.
+        if has_later_spec && self.rule_against_offer(&offer).is_some() && !self.is_forbidden(m) {
             return offer;
         }
         if let Some(m) = self.mandates.get_mut(&offer.replica) {

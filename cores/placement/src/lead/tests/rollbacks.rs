@@ -1,5 +1,6 @@
 //! Tests of a rollback that leaves a running copy alone. Generation 1 runs, 2 is withdrawn, and the rollback is 3.
 
+use codeco_protocol::api::{API_VERSION, FleetRules};
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::messages::Rollback;
 
@@ -44,6 +45,16 @@ fn rollback_restores_the_generation_of_the_copy_and_is_journaled_and_confirmed()
     assert_eq!((confirmation(&sent), harness.stage()), (Some(ROLLBACK), stage));
     assert_eq!(wanted_generation(&harness.lead), 1);
     assert_eq!(wanted_generation(&Lead::recover(config(), &harness.journal)), 1);
+}
+
+#[test]
+fn rollback_is_followed_if_newer_rules_forbid_both_versions() {
+    let mut harness = with_waiting_update();
+    let rules = "kind: FleetRules\nnamespaces: [{names: [default], clusters: [other]}]";
+    let rules = FleetRules::parse(&format!("apiVersion: {API_VERSION}\n{rules}"));
+    harness.lead.set_fleet_rules(Some(rules.unwrap().into()));
+    offer_update(&mut harness, 3, Some(ROLLBACK));
+    assert_eq!(wanted_generation(&harness.lead), 1);
 }
 
 #[test]
