@@ -15,6 +15,7 @@ use codeco_protocol::workload::{FallbackVersion, WorkloadSpec};
 
 use super::constraints::NodeRequest;
 use super::offers::Offer;
+use super::waits::WaitReason;
 use super::{Cause, Lead, LeadOutput, LeadRecord, Mandate, is_available};
 use crate::extensions::ExtensionChange;
 use crate::ranking::score;
@@ -149,10 +150,18 @@ impl Lead {
             .is_some()
     }
 
-    /// Returns `true` if an unready copy of the last good version would be stopped for a version that fits nowhere.
-    pub(super) fn would_stop_in_vain(&self, now: BootTime, replica: &ReplicaId, m: &Mandate) -> bool {
-        m.fallback().is_some_and(|it| m.runs_no_later_than(it.generation))
-            && !self.has_room_for(now, replica, m, m)
+    /// Returns the reason to keep an unready copy of the last good version: the next has failed, or fits nowhere.
+    pub(super) fn reason_to_keep(
+        &self,
+        now: BootTime,
+        replica: &ReplicaId,
+        m: &Mandate,
+    ) -> Option<WaitReason> {
+        let fallback = m.fallback().filter(|it| m.runs_no_later_than(it.generation))?;
+        if !self.has_room_for(now, replica, m, m) {
+            return Some(WaitReason::NoRoomForSuccessor);
+        }
+        (!fallback.awaits_room).then_some(WaitReason::UpdateNotAllowed)
     }
 
     /// Returns `true` if a copy of an earlier version is wanted on a reachable node.

@@ -192,8 +192,8 @@ impl Lead {
                 now < m.placed.ready_grace_until && m.change.replace != ReplacePolicy::StopFirst;
             return if may_still_serve {
                 ReplaceStep::Wait(WaitReason::ReadinessUnknown)
-            } else if self.would_stop_in_vain(now, replica, m) {
-                ReplaceStep::Wait(WaitReason::NoRoomForSuccessor)
+            } else if let Some(reason) = self.reason_to_keep(now, replica, m) {
+                ReplaceStep::Wait(reason)
             } else {
                 self.stop_with_images(now, replica, m, p)
             };

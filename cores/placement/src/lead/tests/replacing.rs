@@ -223,6 +223,19 @@ fn replica_that_has_fallen_back_and_lacks_a_node_takes_no_version_without_room()
 }
 
 #[test]
+fn unready_copy_of_the_last_good_version_is_not_stopped_for_a_failed_one() {
+    let (mut harness, token) = serving(fence(1));
+    let fallback = Extensions::of(&FallbackVersion::new(2, fence(1), &[]));
+    let mut offer = harness.offer(1, 2, PartitionPolicy::Fence);
+    let M::Offer { replace, .. } = &mut offer else { unreachable!() };
+    *replace = ReplacePolicy::Overlap;
+    harness.receive(HOME, offer.with_fields(fallback));
+    assert_eq!(mandate(&harness).spec.generation, 2);
+    let unready = [HeldBrief { run: RunPhase::Starting, ..brief(token) }];
+    assert_eq!(stopped(&harness.advance(Micros::from_secs(10), N1, &unready)), []);
+}
+
+#[test]
 fn outdated_copy_counts_on_its_node_with_its_own_requests() {
     let (mut harness, _) = serving(autonomous(1));
     offer_spec(
