@@ -131,9 +131,12 @@ impl Data {
             && (last.spec.partition == PartitionPolicy::Fence || copy.spec.checkpoint.is_some());
         let has_source_left = matches!(place.spot, Spot::Source(class, id)
             if scene.sources().is_some_and(|sources| !sources.is_fresh(last_host, class, id)));
+        let had_other_needs = history
+            .versions(replica)
+            .any(|it| it.generation > last.spec.generation && it.needs() != last.spec.needs());
         let may_leave = is_lost
-            // A drain removes a source's replica. The next one starts wherever the source is then.
-            || (has_source_left && history.was_drained(scene, last_host, &last))
+            // A drain or a change of `needs` removes a source's replica. The next starts wherever the source is then.
+            || (has_source_left && (history.was_drained(scene, last_host, &last) || had_other_needs))
             // A selector that excludes the node is its owner's word.
             || scene.service_of(replica).is_none_or(|service| !scene.is_selected(last_host, service))
             || since.any(|(_, spec)| spec.manifest_json.contains("leaveBehind"))

@@ -149,7 +149,6 @@ impl Environment for World {
             return Ok(());
         }
         self.counts.drains += u64::from(maintenance != Maintenance::Open);
-
         let id = self.nodes[node].config.id;
         self.log.line(self.now, format_args!("operator sets {id:?} to {maintenance:?}"));
         self.feed_ledger(node, LedgerInput::Maintenance(maintenance))
