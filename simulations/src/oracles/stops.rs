@@ -11,7 +11,7 @@ use codeco_protocol::workload::Workload;
 use crate::engine::exemption::Exemption;
 use crate::engine::invariant::{Invariant, Violation, check, check_unless};
 use crate::engine::runtime::Process;
-use crate::generator::is_broken;
+use crate::generator::{is_broken, is_crashing};
 use crate::oracles::{Evidence, Fate, Observation, StopCause};
 use crate::places::{Room, Scene};
 
@@ -40,7 +40,7 @@ impl Stops {
             Observation::LeadMessage { host, message } => {
                 for (replica, token) in stopped_by(message) {
                     if self.ordered.insert((replica.clone(), token)) {
-                        check_order(evidence, &self.ordered, host, &replica, token)?;
+                        check_order(evidence, host, &replica, token)?;
                     }
                 }
                 Ok(())
@@ -58,7 +58,6 @@ impl Stops {
 
 fn check_order(
     evidence: &Evidence<'_, impl Scene>,
-    ordered: &BTreeSet<(ReplicaId, Token)>,
     leader: usize,
     replica: &ReplicaId,
     token: Token,
@@ -86,19 +85,13 @@ fn check_order(
         // A leader that had no copy has taken the newest version without a permission.
         || (history.is_given_up(host, copy)
             && mandate.is_some_and(|it| it.spec.generation > copy.spec.generation));
-    // An update that is not ready is abandoned if its predecessor is drained, lost or evicted.
+    // An update that is not ready is abandoned if its predecessor is drained.
     let holds_up_drain = processes()
         .any(|(host, it)| it.workload.token < token && history.was_node_drained(host, &it.workload));
-    let kept = history.predecessor(replica, token).filter(|old| !ordered.contains(&(replica.clone(), *old)));
-    let is_evicted = kept.is_some_and(|old| processes().all(|(_, it)| it.workload.token != old));
-    let holds_up_failover =
-        is_evicted || scene.neighbours(host).any(|other| history.is_given_up(other, copy));
-    // A drain anywhere, or the preemption of a sibling, may need the disruption budget that a broken copy uses up.
-    let is_preempted = |it: &Workload| history.has_cause(&it.replica, it.token, StopCause::Preempted);
-    let holds_budget = (0..scene.host_count()).any(|other| history.was_drained(scene, other, copy))
-        || scene.copies().any(|(_, it)| it.workload.replica.app == replica.app && is_preempted(&it.workload));
-    let is_abandoned = !process.serves(replica)
-        && (holds_up_drain || ((holds_up_failover || holds_budget) && is_broken(&copy.spec)));
+    // A copy of a bad version may also give way to an earlier version, for a failover or to free the budget.
+    let is_bad = is_broken(&copy.spec) || is_crashing(&copy.spec);
+    let goes_back = mandate.is_some_and(|it| it.spec.generation < copy.spec.generation);
+    let is_abandoned = !process.serves(replica) && (holds_up_drain || (is_bad && goes_back));
     let causes =
         [StopCause::Preempted, StopCause::SourceLost, StopCause::HomeUnreachable, StopCause::Returned];
     let has_reason = is_replaced
