@@ -335,10 +335,6 @@ impl History {
         self.copies.get(replica)?.get(&token)
     }
 
-    pub(super) fn predecessor(&self, replica: &ReplicaId, token: Token) -> Option<Token> {
-        self.copies.get(replica)?.range(..token).rfind(|(_, copy)| copy.starts > 0).map(|(old, _)| *old)
-    }
-
     /// Returns the processes of a replica with their nodes, without searching every node.
     pub(super) fn processes<'a>(
         &'a self,

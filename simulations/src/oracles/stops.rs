@@ -13,7 +13,7 @@ use crate::engine::invariant::{Invariant, Violation, check, check_unless};
 use crate::engine::runtime::Process;
 use crate::generator::{is_broken, is_crashing};
 use crate::oracles::{Evidence, Fate, Observation, StopCause};
-use crate::places::{Room, Scene};
+use crate::places::Scene;
 
 #[derive(Debug, Default)]
 pub(super) struct Stops {
