@@ -210,9 +210,9 @@ fn unready_copy_of_the_last_good_version_takes_an_update_that_has_not_failed() {
 #[test]
 fn replica_that_has_fallen_back_and_lacks_a_node_takes_no_version_without_room() {
     let (mut harness, token) = serving(autonomous(1));
-    harness.request_lease(N2, 0, vec![]);
-    harness
-        .receive(N1, M::Closed { replica: replica(), token, reason: ClosedReason::Stopped, free: size(0) });
+    renew(&mut harness, N2, draining(N2), vec![]);
+    renew(&mut harness, N1, draining(N1), vec![brief(token)]);
+    harness.send_closed(N1, token, ClosedReason::Stopped);
     let rollback = codeco_protocol::messages::Rollback { restored: 1, newest: 2 };
     harness.lead.mandates.get_mut(&replica()).unwrap().reporting.rollback = Some(rollback);
     assert_eq!(harness.stage(), Stage::Idle);
