@@ -83,7 +83,7 @@ fn restored_home_revives_deleted_apps_unless_it_asks_its_keepers() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn restored_home_without_keepers_runs_twice_unless_it_hears_the_leads() {
-    assert_rule_is_needed(Rule::HomeHearsLeads, Chore::HomeBackupAlone, Invariant::Single, 710);
+    assert_rule_is_needed(Rule::HomeHearsLeads, Chore::HomeBackupAlone, Invariant::Single, 1_286);
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn replica_leaves_its_data_unless_that_holds_its_node() {
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
 fn replica_leaves_its_data_unless_that_holds_its_cluster() {
-    assert_manifests_need(Rule::DataHoldsItsCluster, Invariant::Data, 223);
+    assert_manifests_need(Rule::DataHoldsItsCluster, Invariant::Data, 253);
 }
 
 #[test]
