@@ -82,9 +82,9 @@ fn check_order(
     let is_decided_by_home = history.is(Fate::Recalled, replica, token.mandate)
         || history.is(Fate::Returned, replica, token.mandate)
         || history.may_update(copy)
-        // A leader that had no copy has taken the newest version without a permission.
+        // A leader that had no copy has taken the newest version, or a rollback, without a permission.
         || (history.is_given_up(host, copy)
-            && mandate.is_some_and(|it| it.spec.generation > copy.spec.generation));
+            && mandate.is_some_and(|it| it.spec.generation != copy.spec.generation));
     // An update that is not ready is abandoned if its predecessor is drained.
     let holds_up_drain = processes()
         .any(|(host, it)| it.workload.token < token && history.was_node_drained(host, &it.workload));
