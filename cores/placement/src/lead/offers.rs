@@ -205,6 +205,10 @@ impl Lead {
         mandate.reporting.offers.note(now, offer.spec.generation);
         if let Some(rule) = is_change.then(|| self.reason_against_offer(&offer)).flatten() {
             out.push(LeadOutput::Note(LeadNote::ChangeRefused(replica.clone(), rule.to_string())));
+            // The home takes the report as proof that a withdrawn permission is no longer used.
+            if self.mandates.get(&replica).is_some_and(|m| m.change.replace == ReplacePolicy::StopFirst) {
+                self.set_replace_permission(now, &replica, offer.permission.0);
+            }
             return self.report_to_home(now, &replica, out);
         }
         let must_leave = self.must_leave_node(&replica);

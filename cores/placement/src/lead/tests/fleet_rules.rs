@@ -110,3 +110,17 @@ fn only_a_node_that_has_left_in_order_gets_the_restart_grace() {
         assert!(find_reserve(&harness.advance(Micros::from_secs(1), N2, &[])).is_some(), "{seen:?}");
     }
 }
+
+#[test]
+fn refused_offer_still_withdraws_the_permission_to_stop_first() {
+    let (mut harness, _) = steps::serving(steps::fence(1));
+    let too_large = WorkloadSpec { resources: size(64_000), ..steps::fence(2) };
+    steps::offer_spec(&mut harness, too_large, ReplacePolicy::StopFirst);
+    set_rules(&mut harness, "namespaces: [{names: [default], clusters: [other]}]");
+    for (offered, kept) in
+        [(ReplacePolicy::Overlap, ReplacePolicy::Overlap), (ReplacePolicy::StopFirst, ReplacePolicy::Overlap)]
+    {
+        steps::offer_spec(&mut harness, steps::fence(3), offered);
+        assert_eq!(steps::mandate(&harness).change.replace, kept);
+    }
+}
