@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use codeco_protocol::api::{ComplianceRule, FleetRules, rules_against};
+use codeco_protocol::demands::PlaceRules;
 use codeco_protocol::messages::{AppContext, Demand, FilterReason, NodeFacts};
+use codeco_protocol::workload::WorkloadSpec;
 
 use super::offers::Offer;
 use super::{Lead, Mandate};
@@ -37,29 +39,21 @@ impl Lead {
 
     /// Returns the rule that an offer breaks. Its home is not trusted to have checked it.
     pub(super) fn rule_against_offer(&self, offer: &Offer) -> Option<String> {
-        let (rules, context) = (self.fleet_rules.as_ref()?, &offer.context);
-        if offer.spec.namespace != context.namespace {
-            return Some("its workload names another namespace than its application".to_owned());
-        }
-        let here = rules.check_cluster(
-            &context.namespace,
-            &context.demands,
-            &offer.rules.regions,
-            &self.config.cluster,
-        );
-        here.and_then(|()| rules.check_workload(&offer.spec)).err()
+        self.rule_against(&offer.spec, &offer.context, &offer.rules)
     }
 
     /// Returns `true` if the rules would refuse an assignment that was accepted before them.
     pub(super) fn is_forbidden(&self, m: &Mandate) -> bool {
-        self.fleet_rules.as_ref().is_some_and(|rules| {
-            let here = rules.check_cluster(
-                &m.context.namespace,
-                &m.context.demands,
-                &m.rules.regions,
-                &self.config.cluster,
-            );
-            here.and_then(|()| rules.check_workload(&m.spec)).is_err()
-        })
+        self.rule_against(&m.spec, &m.context, &m.rules).is_some()
+    }
+
+    fn rule_against(&self, spec: &WorkloadSpec, context: &AppContext, place: &PlaceRules) -> Option<String> {
+        let rules = self.fleet_rules.as_ref()?;
+        if spec.namespace != context.namespace {
+            return Some("its workload names another namespace than its application".to_owned());
+        }
+        let here =
+            rules.check_cluster(&context.namespace, &context.demands, &place.regions, &self.config.cluster);
+        here.and_then(|()| rules.check_workload(spec)).err()
     }
 }
