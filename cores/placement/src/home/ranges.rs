@@ -161,6 +161,17 @@ impl App {
         !self.ranges.is_empty() && self.replica(service, index).is_some_and(HomeReplica::is_idle_spare)
     }
 
+    /// Counts the spares that seem idle only because their leaders have not reported yet, as after a restart. The
+    /// load may need them, and an update may just have stopped them.
+    pub(super) fn count_unreported_spares(&self, service: &ServiceSpec) -> u32 {
+        if service.spec.each().is_some() || !self.ranges.contains_key(&service.name) {
+            return 0;
+        }
+        let spares = self.entries(&service.name).filter(|(_, entry)| entry.is_idle_spare());
+        let assignments = spares.filter_map(|(_, entry)| entry.mandate.as_ref());
+        assignments.map(|held| u32::from(held.phase.is_none() && !held.recalling)).sum()
+    }
+
     /// Decodes the scaling of a specification that was just set.
     pub(super) fn read_ranges(&mut self) {
         let read = |service: &ServiceSpec| {

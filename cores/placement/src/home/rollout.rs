@@ -556,7 +556,8 @@ impl Home {
             return planner.step;
         }
         for group in planner.groups() {
-            let mut budget = Budget::default();
+            let mut budget =
+                Budget { unavailable: app.count_unreported_spares(service), ..Budget::default() };
             for index in group {
                 planner.count(index, &mut budget);
             }

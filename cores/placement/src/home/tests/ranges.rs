@@ -301,6 +301,27 @@ fn selector_that_matches_nothing_leaves_the_ranges_also_to_a_restarted_home() {
 }
 
 #[test]
+fn restarted_home_stops_no_copy_until_it_knows_whether_its_spares_serve() {
+    let mut spec = scaled(1, 2);
+    spec.services[0].spec.partition = codeco_protocol::workload::PartitionPolicy::Fence;
+    let mut sites = Sites::with(1, spec.clone());
+    sites.set_parked(1, false);
+    sites.home = Home::recover(HomeConfig::new(HOME, 1), &sites.home.snapshot());
+    let hear = |sites: &mut Sites, input| sites.home.handle(sites.now, input, &mut Vec::new());
+    let clusters = HomeInput::Clusters(sites.clusters.clone());
+    hear(&mut sites, clusters);
+    let first = sites.input(0, sites.report(0));
+    hear(&mut sites, first);
+    sites.home.apply(sites.now, WallTime(0), changed(spec), &mut Vec::new()).unwrap();
+    let pick = |sites: &Sites| sites.app().mandates_of(&replica(0).service).next().unwrap().1.rolling;
+    assert_eq!(pick(&sites), None, "the spare may be needed and down");
+
+    let spare = sites.input(0, sites.report(1));
+    hear(&mut sites, spare);
+    assert!(pick(&sites).is_some_and(|pick| pick.stop_first));
+}
+
+#[test]
 fn deselected_cluster_loses_its_spares_without_starting_one() {
     let mut sites = Sites::with(2, per_cluster(1, 3));
     sites.clusters[0].labels.insert("tier".to_owned(), "edge".to_owned());
