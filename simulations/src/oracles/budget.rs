@@ -60,6 +60,13 @@ impl Budget {
                 Some(_) => {}
                 None => _ = self.permitted_in_place.remove(replica),
             },
+            // A scaled service that has lost its cluster may start again at its minimum.
+            Observation::HomeRecord { record: HomeRecord::Lost { replica, .. }, .. } => {
+                let scaling = history.versions(replica).last().and_then(WorkloadSpec::scaling);
+                if scaling.is_some_and(|scaling| replica.index >= scaling.base()) {
+                    self.note_not_missed(replica);
+                }
+            }
             Observation::LeadStep { host } => self.note_closing(scene, host),
             Observation::LeadMessage { host, message } => {
                 for (replica, token) in stopped_by(message) {
