@@ -42,6 +42,15 @@ impl Home {
             && self.can_overlap_move(app, key)
     }
 
+    /// Returns `true` if a serving copy in a drained cluster can move without a gap as soon as its leader confirms
+    /// that it starts no withdrawn version, which may be `fence`.
+    pub(super) fn awaits_confirmation(&self, app: &App, service: &ServiceSpec, held: &HomeMandate) -> bool {
+        self.drained.contains(&held.cluster)
+            && service.spec.partition == PartitionPolicy::Autonomous
+            && self.is_serving(held)
+            && app.unconfirmed_rollback(service, held).is_some()
+    }
+
     /// Returns `true` if the copy in a drained cluster may run beside its successor.
     fn can_overlap_move(&self, app: &App, key: &(ServiceName, u32)) -> bool {
         let Some((service, entry)) = app.service(&key.0).zip(app.replicas.get(key)) else { return false };
@@ -90,6 +99,7 @@ impl Home {
             }) && !held.recalling
                 && !lets_run_end
                 && !self.awaits_earlier_copy(app, key)
+                && !app.service(&key.0).is_some_and(|service| self.awaits_confirmation(app, service, held))
                 && (self.must_migrate(held) || self.is_misplaced(app, key, held))
         })
     }

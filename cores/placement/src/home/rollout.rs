@@ -415,7 +415,7 @@ impl Planner<'_> {
             None
         } else if service.lets_run_end(held) {
             Some(RolloutWait::Run)
-        } else if home.must_migrate(held) {
+        } else if home.must_migrate(held) && !home.awaits_confirmation(app, service, held) {
             Some(RolloutWait::Room)
         } else if app.unconfirmed_rollback(service, held).is_some() {
             Some(RolloutWait::Confirmation)

@@ -50,6 +50,24 @@ fn old_copy_that_serves_during_an_update_outlasts_the_start_of_the_successor() {
 }
 
 #[test]
+fn copy_that_a_rollback_has_left_alone_moves_without_a_gap_once_its_leader_confirms() {
+    let mut fixture = in_the_east(PartitionPolicy::Autonomous, KeepOriginal);
+    let mut update = spec(PartitionPolicy::Autonomous, KeepOriginal);
+    update.services[0].spec.resources = app(1, 200).services[0].spec.resources.clone();
+    fixture.apply(update);
+    fixture.apply(spec(PartitionPolicy::Autonomous, KeepOriginal));
+    fixture.home.apps.get_mut(&replica(0).app).unwrap().add_restored(&replica(0).service, 1..=1);
+    let asked = [fixture.begin_to_drain_east(), fixture.advance(Micros(0))].concat();
+    assert!(!asked.iter().any(|(_, message)| matches!(message, M::BidRequest { .. })), "{asked:?}");
+
+    let held = fixture.home.replica_mut(&replica(0)).unwrap().mandate.as_mut().unwrap();
+    held.confirmed_rollback = Some(Rollback { restored: 1, newest: 3 });
+    let asked = [fixture.report_ready(EAST, 1, 1), fixture.advance(Micros(0))].concat();
+    assert!(offers(&fixture.answer_bids(&asked, WEST)).contains(&(WEST, term(1, WEST), MandateId(2))));
+    assert_eq!(fixture.recalls_after(Micros::from_secs(1)), []);
+}
+
+#[test]
 fn second_drain_waits_for_the_copy_that_the_first_is_stopping() {
     let mut fixture = in_the_east(PartitionPolicy::Autonomous, KeepOriginal);
     drain_to_the_west(&mut fixture);
