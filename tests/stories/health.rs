@@ -15,6 +15,7 @@ use crate::terminal::Terminal;
 pub(crate) const STORIES: &[Story] = &[
     story!(status_names_the_cause_of_each_failed_start, members: 2),
     story!(drain_that_times_out_names_its_cause, members: 2),
+    story!(drain_expects_the_old_version_to_move_if_the_new_one_fits_nowhere, members: 3),
     story!(all_views_agree_on_every_state_with_and_without_the_hub, members: 7).on_every_change(),
     story!(condition_healthy_agrees_with_all_views_on_every_state, members: 10).needs(&KUBERNETES),
 ];
@@ -414,4 +415,21 @@ fn drain_that_times_out_names_its_cause() {
         let error = refusal.lines().find(|line| line.starts_with("error:")).unwrap();
         if error.contains("until a node can run the new copy (") { Ok(()) } else { Err(refusal) }
     });
+}
+
+fn drain_expects_the_old_version_to_move_if_the_new_one_fits_nowhere() {
+    let stage = Stage::new(1, 2, RuntimeKind::Process);
+    let mut shop = scripts("shop", &[("web", SERVES, json!({}))], &json!({}));
+    stage.apply_and_wait(&shop);
+    shop["spec"]["codecoapp-msspec"][0]["podspec"]["containers"][0]["resources"] =
+        json!({"requests": {"cpu": "900"}});
+    stage.run_with(&["apply", "-f", "-"], &shop.to_string()).ok();
+    stage.await_output(&["status"], "shop/web-0 cannot be replaced");
+    let node = format!("edge-1/{}", stage.list(&["get", "replicas"])[0]["node"].as_str().unwrap());
+    let drain = stage.run(&["drain", &node]);
+    assert!(!drain.stderr.contains("block"), "{drain:?}");
+    assert!(drain.ok().contains("draining, 1 replica to move\n"));
+
+    let misspelt = stage.run(&["cluster", "lost", "egde-1"]);
+    assert!(misspelt.stderr.contains("no cluster egde-1 is known"), "{misspelt:?}");
 }

@@ -121,8 +121,14 @@ impl MemberFleet {
     pub(super) async fn declare_cluster_lost(&self, cluster: ClusterName) -> Result<LostView, ApiError> {
         let order = HomeOrder::Lost(cluster.clone());
         let here = self.obey_here(&order, &cluster).await?;
-        let Delivery { released, warnings } = self.tell_other_homes(&order, Some(&cluster)).await;
-        Ok(LostView { cluster, replicas: here.saturating_add(released), warnings })
+        let Delivery { released, mut warnings } = self.tell_other_homes(&order, Some(&cluster)).await;
+        let replicas = here.saturating_add(released);
+        // No error, because another home may know the cluster, or it may have been forgotten already.
+        if replicas == 0 && self.ensure_cluster_known(&cluster).await.is_err() {
+            warnings
+                .push(format!("no cluster {cluster} is known; check the name with `codeco get clusters`"));
+        }
+        Ok(LostView { cluster, replicas, warnings })
     }
 
     pub(super) async fn set_cluster_drained(

@@ -135,7 +135,7 @@ impl MemberFleet {
 
     async fn ask_about_nodes(&self, cluster: &ClusterName, question: NodeQuestion) -> LeadAnswer {
         let Some(lead) = self.find_lead(cluster).await else {
-            return LeadAnswer::Silent("its cluster has no leader".to_owned());
+            return LeadAnswer::Silent("its cluster has no reachable leader".to_owned());
         };
         match self.inspect_node(lead, InspectRequest::JudgeNodes(Box::new(question))).await {
             Ok(bytes) => serde_json::from_slice(&bytes).map_or_else(
@@ -219,6 +219,7 @@ fn begin_survey(
     let mut survey = Survey {
         known: count(limits.len()),
         allowed: count(limits.iter().filter(|it| it.barred_by.is_empty()).count()),
+        has_fallback: app.may_move_in_last_good(key),
         ..Survey::default()
     };
     limits.retain(|it| only.as_ref().is_none_or(|place| place.cluster == it.cluster));

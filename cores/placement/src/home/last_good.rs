@@ -176,6 +176,13 @@ impl App {
             && !self.has_failed_version(newest)
     }
 
+    /// Returns `true` if a replica could move in the last good version, should the newest one fit nowhere.
+    #[must_use]
+    pub fn may_move_in_last_good(&self, key: &Key) -> bool {
+        let held = self.replicas.get(key).and_then(|entry| entry.mandate.as_ref());
+        held.is_some_and(|held| self.last_good_for(key, &held.cluster).is_some())
+    }
+
     /// Returns the last good version, if a replica could run it in `cluster` in place of the newest one.
     pub(super) fn last_good_for(&self, key: &Key, cluster: &ClusterName) -> Option<&LastGood> {
         let good = self.last_good.get(key.0.as_str())?;

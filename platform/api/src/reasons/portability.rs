@@ -71,7 +71,7 @@ mod tests {
     fn drain_finds_no_place_in_the_place_that_it_leaves() {
         let standing = |other: LeadAnswer, leaving: &str| {
             let findings = vec![finding("own", &[], one_node(None)), finding("other", &[], other)];
-            let survey = Survey { known: 2, allowed: 2, findings, warnings: Vec::new() };
+            let survey = Survey { known: 2, allowed: 2, findings, ..Survey::default() };
             survey.elsewhere(&leaving.parse().unwrap()).standing
         };
         for leaving in ["own", "own/n"] {
@@ -93,7 +93,7 @@ mod tests {
             finding("us-2", &["wrong region"], LeadAnswer::NotAsked),
         ];
         // Two more are allowed and were not asked; one of them runs the service.
-        let survey = Survey { known: 8, allowed: 6, findings, warnings: Vec::new() };
+        let survey = Survey { known: 8, allowed: 6, findings, ..Survey::default() };
         let running = ["full-of-it", "unasked"].map(|name| name.parse().unwrap()).into();
         let Portability { clusters, able, unknown, bars } = survey.portability(&running);
         assert_eq!((clusters, able, unknown), (8, 3, 2));

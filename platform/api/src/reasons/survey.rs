@@ -16,6 +16,8 @@ pub struct Survey {
     pub known: u32,
     /// Number of those that labels, rules and drains allow.
     pub allowed: u32,
+    /// True if the replica can also move in its last good version. The leaders judge only the newest.
+    pub has_fallback: bool,
     /// Some of the clusters; those that were asked come first.
     pub findings: Vec<ClusterFinding>,
     /// The clusters and nodes that are left out.
@@ -76,6 +78,7 @@ impl Survey {
         let asked = self.findings.iter().filter(|finding| finding.answer != LeadAnswer::NotAsked);
         let mut is_complete = asked.count() >= self.allowed as usize;
         let mut reasons = Vec::new();
+        let mut has_other_node = false;
         for finding in &self.findings {
             let cluster = &finding.cluster;
             if *cluster == leaving.cluster && leaving.node.is_none() {
@@ -98,12 +101,15 @@ impl Survey {
                     let sentence = format!("{cluster}/{} could take it", node.name);
                     return WhyNotView { standing: Standing::Fits, sentence, reasons: Vec::new() };
                 }
+                has_other_node = true;
                 reasons
                     .extend(node.reasons.first().map(|reason| format!("{cluster}/{}: {reason}", node.name)));
             }
         }
         reasons.truncate(REASONS_MAX);
-        let (standing, sentence) = if is_complete {
+        let (standing, sentence) = if has_other_node && self.has_fallback {
+            (Standing::NotAsked, "no other node can take its new version, but one may take the old")
+        } else if is_complete {
             (Standing::Refused, "no other node can take it")
         } else {
             (Standing::Silent, "no other node is known that can take it, but some clusters have not answered")

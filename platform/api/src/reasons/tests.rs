@@ -75,7 +75,7 @@ fn running() -> Choices {
 
 fn survey(cluster: &str, answer: LeadAnswer) -> Survey {
     let finding = ClusterFinding { cluster: cluster.parse().unwrap(), reasons: Vec::new(), answer };
-    Survey { known: 4, allowed: 3, findings: vec![finding], warnings: Vec::new() }
+    Survey { known: 4, allowed: 3, findings: vec![finding], ..Survey::default() }
 }
 
 fn refusing_node(name: &str) -> LeadAnswer {
