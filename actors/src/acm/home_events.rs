@@ -37,9 +37,11 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
             named(Normal, "Removed", Some(namespace), &name, "it is deleted in every cluster".into());
         }
         HomeNote::Stalled(id, generation, waited) => {
+            let remedy =
+                if generation > 1 { ", `codeco rollback` restores the previous version" } else { "" };
             let message = format!(
-                "its new version, generation {generation}, has not been ready for {} s: the rollout is paused until it is; \
-                 `codeco logs` shows its output, `codeco rollback` restores the previous version",
+                "its new copy, of generation {generation}, has not been ready for {} s, and other replicas wait for it; \
+                 `codeco logs` shows its output{remedy}",
                 waited.0 / 1_000_000
             );
             member.record_about(&id, Warning, "RolloutStalled", message);

@@ -52,7 +52,7 @@ pub(super) fn progressing_condition(
             }
             if let Some(row) = stalled_row(service) {
                 text += &format!(
-                    "; stalled because {service}-{} does not get ready: {}",
+                    "; waiting for the new copy of {service}-{} to become ready: {}",
                     row.index,
                     reason_of(row)
                 );

@@ -285,7 +285,7 @@ impl MemberFleet {
         let clusters: BTreeSet<ClusterName> = nodes.into_iter().map(|node| node.cluster).collect();
         let requests = clusters.into_iter().map(|cluster| async move {
             let Some(lead) = self.find_lead(&cluster).await else {
-                return Err(format!("cluster {cluster} has no leader: not included"));
+                return Err(format!("cluster {cluster} is not included, because it has no reachable leader"));
             };
             let answer = self.inspect_node(lead, request.clone()).await;
             let answer = answer.map_err(|error| format!("the leader of cluster {cluster}: {error}"))?;

@@ -2,6 +2,8 @@
 //!
 //! A replica has a main row, and one more row for each further copy. A token is a fencing token.
 
+use std::collections::BTreeSet;
+
 use codeco_fabric::clock::wall_now;
 use codeco_fabric::peers::SharedState;
 use codeco_membership::{Liveness, View};
@@ -19,6 +21,7 @@ use super::copies::{Copies, Copy};
 use super::node_views::liveness;
 use super::parked::{is_parked, is_scaling_up};
 use super::views::AppSnapshot;
+use crate::acm::changes::Origin;
 
 /// A view older than this is stale: its owner's heartbeat is late.
 const STALE_MS: u64 = 3_500;
@@ -78,6 +81,7 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
             );
         }
         if main.is_none() {
+            mark_outdated_report(&snapshot.unreachable, &mut row);
             mark_unknown_cluster(copies, &mut row);
         } else if row.phase == ReplicaPhase::Lost
             && row.cluster.as_ref().is_some_and(|cluster| copies.unknown_clusters.contains(cluster))
@@ -112,6 +116,31 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
         }
     }
     rows
+}
+
+/// Keeps the blame from a replica's selectors while a cluster of its application cannot bid. The home does not even
+/// list a cluster whose leader has stepped down.
+fn mark_unasked_cluster(unreachable: &BTreeSet<ClusterName>, row: &mut ReplicaView) {
+    if let Some(cluster) = unreachable.first()
+        && row.reason == Some(StatusReason::NoMatchingNode)
+    {
+        row.reason = Some(StatusReason::Unschedulable);
+        row.message = join(&format!("cluster {cluster} has no reachable leader"), &row.message);
+    }
+}
+
+/// Marks a row that is ready only by the last report of a leader that has become unreachable.
+fn mark_outdated_report(unreachable: &BTreeSet<ClusterName>, row: &mut ReplicaView) {
+    if let Some(cluster) = &row.cluster
+        && row.ready
+        && unreachable.contains(cluster)
+    {
+        row.message = format!("its node does not report it, and the leader of {cluster} is unreachable");
+        row.reason = Some(StatusReason::NotReported);
+        row.phase = ReplicaPhase::Unknown;
+        row.ready = false;
+        row.stale = true;
+    }
 }
 
 /// Marks a row without a copy if its cluster could not be asked. An ended job stays as its home has it.
@@ -293,6 +322,7 @@ fn main_row(
         let waiting = replica.waiting.as_ref();
         row.reason = Some(waiting.map_or(StatusReason::Scheduling, |it| it.reason));
         row.message = waiting.map_or("choosing a cluster", |it| &it.message).to_owned();
+        mark_unasked_cluster(&snapshot.unreachable, &mut row);
         return row;
     };
     row.mandate = Some(mandate.id.0);
@@ -323,7 +353,11 @@ fn main_row(
     } else {
         row.phase = ReplicaPhase::Reserving;
         row.reason = Some(StatusReason::Scheduling);
-        row.message = format!("choosing a node in cluster {}", mandate.cluster);
+        row.message = if snapshot.origin == Origin::Backup {
+            format!("it is assigned to cluster {}, but no node reports it", mandate.cluster)
+        } else {
+            format!("choosing a node in cluster {}", mandate.cluster)
+        };
     }
     row
 }
@@ -468,6 +502,14 @@ pub(super) fn is_extra_copy(row: &ReplicaView) -> bool {
 mod tests {
     use super::*;
 
+    fn row_in(phase: ReplicaPhase) -> ReplicaView {
+        serde_json::from_value(serde_json::json!({
+            "app": "a", "namespace": "a", "service": "web", "index": 0, "phase": phase,
+            "ready": phase == ReplicaPhase::Running, "since": 1, "restarts": 0, "stale": false, "ageMs": 0,
+        }))
+        .unwrap()
+    }
+
     #[test]
     fn rejection_is_the_reason_in_every_phase_of_a_retry_but_not_of_a_copy_that_stays() {
         use ReplicaPhase as P;
@@ -480,13 +522,32 @@ mod tests {
             (P::Running, Some(2), 1_000, false),
             (P::Lost, Some(2), 1_000, false),
         ] {
-            let mut row: ReplicaView = serde_json::from_value(serde_json::json!({
-                "app": "a", "namespace": "a", "service": "web", "index": 0, "phase": phase, "generation": generation,
-                "ready": phase == P::Running, "since": 1, "restarts": 0, "stale": false, "ageMs": 0,
-            }))
-            .unwrap();
+            let mut row = ReplicaView { generation, ..row_in(phase) };
             mark_rejected(&LastRejection::new("no such Secret", 2), age_ms, &mut row);
             assert_eq!(row.reason == Some(StatusReason::CannotStart), is_shown, "{phase:?}, {age_ms} ms");
+        }
+    }
+
+    #[test]
+    fn last_report_of_an_unreachable_leader_makes_no_replica_ready() {
+        let unreachable = BTreeSet::from(["cut-off".parse().unwrap()]);
+        for (cluster, phase) in [("cut-off", ReplicaPhase::Unknown), ("connected", ReplicaPhase::Running)] {
+            let mut row = ReplicaView { cluster: cluster.parse().ok(), ..row_in(ReplicaPhase::Running) };
+            mark_outdated_report(&unreachable, &mut row);
+            assert_eq!((row.phase, row.ready), (phase, phase == ReplicaPhase::Running));
+        }
+    }
+
+    #[test]
+    fn selectors_are_blamed_only_while_every_cluster_of_the_app_can_bid() {
+        let cut_off = BTreeSet::from(["cut-off".parse().unwrap()]);
+        for (unreachable, reason) in
+            [(cut_off, StatusReason::Unschedulable), (BTreeSet::new(), StatusReason::NoMatchingNode)]
+        {
+            let mut row =
+                ReplicaView { reason: Some(StatusReason::NoMatchingNode), ..row_in(ReplicaPhase::Pending) };
+            mark_unasked_cluster(&unreachable, &mut row);
+            assert_eq!(row.reason, Some(reason));
         }
     }
 

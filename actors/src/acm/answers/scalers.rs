@@ -140,7 +140,7 @@ impl MemberFleet {
 
     async fn scalers_of(&self, cluster: ClusterName, query: ScalersQuery) -> Result<Vec<ScalerView>, String> {
         let missing = |why: &dyn std::fmt::Display| format!("cluster {cluster} is not included: {why}");
-        let lead = self.find_lead(&cluster).await.ok_or_else(|| missing(&"it has no leader"))?;
+        let lead = self.find_lead(&cluster).await.ok_or_else(|| missing(&"it has no reachable leader"))?;
         let answer = self.inspect_node(lead, InspectRequest::Scalers(query)).await;
         let answer = answer.map_err(|error| missing(&format!("its leader: {error}")))?;
         let mut views: Vec<ScalerView> = serde_json::from_slice(&answer).map_err(|error| missing(&error))?;

@@ -65,7 +65,7 @@ fn cluster_finding(cluster: &ClusterView) -> Option<CheckView> {
         ),
         // Term 0: no lead of this cluster has ever been seen.
         (_, 0) => (
-            "no leader has been seen: nothing is placed there",
+            "it has no known leader, so nothing is placed there",
             format!(
                 "if it is new, one node must join with `codeco token create --cluster {name} --founds`; {replace_hint}"
             ),

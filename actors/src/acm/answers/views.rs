@@ -30,6 +30,8 @@ pub(super) struct AppSnapshot {
     pub(super) changes: Vec<(ServiceName, Progress)>,
     /// The reason for each replica whose copy runs without its source.
     pub(super) without_source: BTreeMap<(ServiceName, u32), String>,
+    /// Those of its clusters whose leaders the home cannot reach, so that their last reports may be outdated.
+    pub(super) unreachable: BTreeSet<ClusterName>,
     /// Name of its home, if that is another member.
     pub(super) home: Option<String>,
     pub(super) origin: Origin,
@@ -38,7 +40,15 @@ pub(super) struct AppSnapshot {
 impl AppSnapshot {
     /// Returns the snapshot of another home's application. It has only what that home stores and its leaders report.
     pub(super) fn foreign(uid: AppUid, app: App, home: String, origin: Origin) -> Self {
-        Self { uid, app, changes: Vec::new(), without_source: BTreeMap::new(), home: Some(home), origin }
+        Self {
+            uid,
+            app,
+            changes: Vec::new(),
+            without_source: BTreeMap::new(),
+            unreachable: BTreeSet::new(),
+            home: Some(home),
+            origin,
+        }
     }
 
     /// Returns `true` if the application needs sources, and only their nodes can tell this member of a loss.
@@ -69,7 +79,17 @@ pub(super) fn snapshot_of(home: &Home, uid: AppUid, app: &App) -> AppSnapshot {
     let now = boot_now();
     let lacks = app.replicas.keys().filter_map(|key| Some((key, home.without_source(now, app, key)?)));
     let without_source = lacks.map(|(key, reason)| (key.clone(), reason)).collect();
-    AppSnapshot { uid, app: app.clone(), changes, without_source, home: None, origin: Origin::OwnHome }
+    let clusters = app.replicas.values().filter_map(|replica| Some(&replica.mandate.as_ref()?.cluster));
+    let unreachable = clusters.filter(|cluster| !home.is_reachable(cluster)).cloned().collect();
+    AppSnapshot {
+        uid,
+        app: app.clone(),
+        changes,
+        without_source,
+        unreachable,
+        home: None,
+        origin: Origin::OwnHome,
+    }
 }
 
 /// Builds the API view of an application, without its health. It also lacks the intents and labels: they take a parse of the

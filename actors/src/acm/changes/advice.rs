@@ -114,10 +114,12 @@ fn step(reason: StatusReason) -> &'static str {
             "check the site's power and network; a site that is only cut off keeps running"
         }
         R::NoLeader => {
-            "wait a few seconds for the election; if none succeeds, bring back a quorum of the voters"
+            "wait a few seconds for an election. If this lasts, check the network to the cluster's voters and start \
+             those that are down"
         }
         R::HomeUnreachable => {
-            "start its home again or restore the network to it; running replicas are not affected"
+            "start its home again or restore the network to it; replicas keep running meanwhile, except `fence` ones \
+             whose `lostAfter` has passed"
         }
         R::DrainBlocked => {
             "if its data holds the replica, copy the data and set `dataPolicy: leaveBehind`; otherwise add or free a node \
@@ -160,6 +162,8 @@ pub(super) fn advise(
     let step = step(problem.cause.unwrap_or(problem.reason));
     let next = match (problem.reason, object) {
         (StatusReason::RolloutStopped, Some(object)) => revert_in_object(object),
+        // There is no earlier version.
+        (StatusReason::RolloutStopped, None) if state.generation == 1 => step.to_owned(),
         // A replica that has gone back to the last good version does not try again by itself.
         (StatusReason::RolloutStopped, None) if problem.cause == Some(StatusReason::CannotStart) => format!(
             "fix that cause in the manifest, or fix it in the cluster and run `{}`; or roll back with `{}`",
@@ -178,7 +182,7 @@ pub(super) fn advise(
     };
     let next = match (problem.reason, &state.home) {
         (StatusReason::RolloutStopped, Some(_)) => {
-            format!("{next}. Both need the app's home to be reachable")
+            format!("{next}. A change needs the app's home to be reachable")
         }
         _ => next,
     };

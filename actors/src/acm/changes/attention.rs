@@ -175,17 +175,20 @@ fn unknown_clusters(scene: &Scene<'_>) -> Option<Attention> {
 }
 
 fn leaderless_clusters(scene: &Scene<'_>) -> Option<Attention> {
-    let next = "an election takes seconds; if none succeeds, restart a quorum of the voters, or replace them with \
-                `codeco electorate replace`";
+    let next = "wait a few seconds for an election. If this lasts, check the network to the cluster's voters and start \
+                those that are down; if most are gone for good, run `codeco electorate replace`";
     let has_no_lead = |state: &ClusterState| state.trouble == Some(ClusterTrouble::NoLead);
-    cluster_entry(scene, AttentionCause::NoLead, has_no_lead, ["has no leader", "have no leader"], next)
+    let words = ["has no reachable leader", "have no reachable leader"];
+    cluster_entry(scene, AttentionCause::NoLead, has_no_lead, words, next)
 }
 
 fn braked_clusters(scene: &Scene<'_>) -> Option<Attention> {
-    let next =
-        "bring the missing nodes back; if they are gone, `codeco brake release` lets their replicas move";
+    let next = "bring the missing nodes back; if they are switched off or gone, `codeco brake release` lets their replicas move";
     let is_braked = |state: &ClusterState| state.trouble == Some(ClusterTrouble::Braked);
-    let words = ["misses most of its nodes, and moves nothing", "miss most of their nodes, and move nothing"];
+    let words = [
+        "has paused failover, because most of its nodes are unreachable",
+        "have paused failover, because most of their nodes are unreachable",
+    ];
     cluster_entry(scene, AttentionCause::Braked, is_braked, words, next)
 }
 

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use codeco_protocol::api::{
-    AppHealth, AppPhase, AppView, Condition, ConditionStatus, Problem, ReplicaPhase, ReplicaView, RolledBack,
-    RolloutPhase, SCALING_ACTIVE, SOURCES_AVAILABLE, StatusReason,
+    AppHealth, AppPhase, AppView, Condition, ConditionStatus, Partition, Problem, ReplicaPhase, ReplicaView,
+    RolledBack, RolloutPhase, SCALING_ACTIVE, SOURCES_AVAILABLE, StatusReason,
 };
 use codeco_protocol::ids::{ClusterName, ServiceName};
 use codeco_protocol::services::SERVICES_REACHABLE;
@@ -171,7 +171,11 @@ impl<'a> Assessment<'a> {
 
     fn into_problems(mut self) -> Problems {
         for ((reason, _), rows) in &self.replicas {
-            self.problems.extend(problems::of_replicas(&self.key, *reason, rows));
+            let Some(mut problem) = problems::of_replicas(&self.key, *reason, rows) else { continue };
+            if *reason == StatusReason::NotReady && rows.iter().all(|row| self.lacks_lease(row)) {
+                problem.cause = Some(StatusReason::NoLeader);
+            }
+            self.problems.push(problem);
         }
         for problem in self.problems.iter_mut().filter(|problem| problem.reason != StatusReason::JobFailed) {
             problem.since = Some(self.circumstances.now);
@@ -253,7 +257,10 @@ impl<'a> Assessment<'a> {
             let is_slow = waves.is_none() && copy.is_some_and(|row| failure_of(row).is_none());
             let grace = if is_slow { STARTING } else { Micros::ZERO };
             if self.has_lasted(StatusReason::RolloutStopped, Some(service), grace) {
-                let copy = copy.map(|row| (row, failure_of(row).unwrap_or(StatusReason::NotReady)));
+                let copy = match copy {
+                    Some(row) => Some((row, failure_of(row).unwrap_or(StatusReason::NotReady))),
+                    None => self.find_unplaceable(service).map(|row| (row, StatusReason::Unschedulable)),
+                };
                 let is_down = !self.rows.iter().any(|row| row.service == *service && self.may_serve(row));
                 self.problems.push(problems::stopped_rollout(&self.key, service, waves, copy, is_down));
             }
@@ -267,6 +274,13 @@ impl<'a> Assessment<'a> {
         if origin == Origin::OtherHome && is_soaking {
             self.look_again_after(SOAK_POLL);
         }
+    }
+
+    /// Returns an outdated copy whose successor fits on no node.
+    fn find_unplaceable(&self, service: &ServiceName) -> Option<&'a ReplicaView> {
+        let lineage = self.circumstances.lineage;
+        let mut outdated = self.rows.iter().filter(|row| row.service == *service && lineage.is_outdated(row));
+        outdated.find(|row| lineage.unplaceable.contains(&(service.clone(), row.index)))
     }
 
     /// Finds each job's last failed run. It stands until that replica has a run that succeeds, or the application
@@ -355,6 +369,13 @@ impl<'a> Assessment<'a> {
 
     fn hearing_of(&self, row: &ReplicaView) -> Hearing {
         row.cluster.as_ref().map_or(Hearing::Led, self.circumstances.hearing)
+    }
+
+    /// Returns `true` for a `fence` copy that no leader can permit to run.
+    fn lacks_lease(&self, row: &ReplicaView) -> bool {
+        let service = self.view.services.iter().find(|service| service.name == row.service);
+        service.is_some_and(|it| it.partition_policy == Partition::Fence)
+            && self.hearing_of(row) == Hearing::Leaderless
     }
 
     fn may_serve(&self, row: &ReplicaView) -> bool {

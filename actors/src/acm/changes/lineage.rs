@@ -30,6 +30,8 @@ pub(in crate::acm) struct Lineage {
     pub(super) other_home: Option<(ClusterName, Option<String>)>,
     /// The replicas for whose replacement the home finds no place, or none in which it becomes ready.
     pub(super) blocked: BTreeSet<(ServiceName, u32)>,
+    /// Those of them whose next copy fits on no node.
+    pub(super) unplaceable: BTreeSet<(ServiceName, u32)>,
 }
 
 impl Lineage {
@@ -60,13 +62,15 @@ impl Lineage {
         };
         let mut blocked: BTreeSet<_> =
             app.replicas.keys().filter(|key| app.forbidden_stop(key).is_some()).cloned().collect();
+        let mut unplaceable = BTreeSet::new();
         for (service, progress) in changes {
-            let unplaceable = progress
-                .waits
-                .iter()
-                .filter(|(_, wait)| matches!(wait, RolloutWait::Room | RolloutWait::Data));
-            let indices = unplaceable.map(|(index, _)| *index).chain(app.stalled(service));
-            blocked.extend(indices.map(|index| (service.clone(), index)));
+            let waiting = |reason: RolloutWait| {
+                let waits = progress.waits.iter().filter(move |(_, wait)| **wait == reason);
+                waits.map(|(index, _)| (service.clone(), *index))
+            };
+            unplaceable.extend(waiting(RolloutWait::Room));
+            blocked.extend(waiting(RolloutWait::Room).chain(waiting(RolloutWait::Data)));
+            blocked.extend(app.stalled(service).map(|index| (service.clone(), index)));
         }
         Self {
             keeps_workloads,
@@ -80,6 +84,7 @@ impl Lineage {
                 (cluster.clone(), Some(name_of(home)).filter(|name| *name != home.to_string()))
             }),
             blocked,
+            unplaceable,
         }
     }
 

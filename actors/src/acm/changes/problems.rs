@@ -193,7 +193,7 @@ fn predicate(reason: StatusReason, row: &ReplicaView) -> String {
         R::Unschedulable => "cannot be placed".into(),
         R::SourceLost => "is running without the device or stream that it needs".into(),
         R::ClusterUnreachable => format!("may still be running, but {cluster} is unreachable"),
-        R::NoLeader => format!("may still be running, but {cluster} has no leader"),
+        R::NoLeader => format!("may still be running, but {cluster} has no reachable leader"),
         R::HomeUnreachable => "has no known node, and its home is unreachable".into(),
         R::SourceUnknown => "is running, but the state of its source is not known".into(),
         R::DrainBlocked => format!("blocks a drain, because no other node can take it over from {node}"),

@@ -358,8 +358,11 @@ fn stopped_rollout_outranks_a_silent_site_and_names_the_way_back() {
         "service": "web", "generation": 1, "phase": "Stopped", "wave": 1, "waves": 2, "clusters": 2,
         "clustersUpdated": 0, "message": "it has failed in c-1",
     });
-    let view =
-        AppView { rollouts: vec![serde_json::from_value(rollout).unwrap()], ..view(ReplicaPhase::Lost) };
+    let view = AppView {
+        rollouts: vec![serde_json::from_value(rollout).unwrap()],
+        generation: 2,
+        ..view(ReplicaPhase::Lost)
+    };
     let circumstances = Circumstances {
         now: WallTime(2),
         lineage: &Lineage::default(),

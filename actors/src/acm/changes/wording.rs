@@ -71,7 +71,7 @@ pub(super) fn cluster_trouble(state: &ClusterState) -> Option<String> {
         (ClusterHealth::Silent, _) => "is unreachable".to_owned(),
         (ClusterHealth::Unknown, _) => "gives no answer to this member".to_owned(),
         (_, Some(ClusterTrouble::Starting)) => "is starting".to_owned(),
-        (_, Some(ClusterTrouble::NoLead)) => "has no leader".to_owned(),
+        (_, Some(ClusterTrouble::NoLead)) => "has no reachable leader".to_owned(),
         (_, Some(ClusterTrouble::Braked)) => {
             "has opened its circuit breaker, because most nodes are unreachable".to_owned()
         }

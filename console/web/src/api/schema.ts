@@ -2588,7 +2588,7 @@ export interface ObjectView {
  */
 export interface Problem {
   /**
-   * For a stopped rollout: the failure of the new version, if a replica shows it.
+   * The reason behind this one, such as the failure of a stopped rollout's new version.
    */
   cause?: StatusReason | null;
   /**

@@ -184,7 +184,7 @@ impl Home {
             for key in &wanted {
                 if let Some(replica) = app.replicas.get_mut(key) {
                     replica.waiting = Some(Unplaced::other(match cluster_count {
-                        0 => "no cluster has joined yet".into(),
+                        0 => "no cluster has joined or reconnected yet".into(),
                         1 => "the only cluster cannot be reached".into(),
                         _ => format!("none of {cluster_count} clusters can be reached"),
                     }));

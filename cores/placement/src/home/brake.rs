@@ -32,7 +32,9 @@ pub(super) struct HomeBrake {
 }
 
 impl Home {
-    pub(super) fn is_reachable(&self, cluster: &ClusterName) -> bool {
+    /// Returns `true` if the home is in contact with the leader of a cluster.
+    #[must_use]
+    pub fn is_reachable(&self, cluster: &ClusterName) -> bool {
         self.clusters.get(cluster).is_some_and(|facts| facts.reachable)
     }
 

@@ -168,7 +168,7 @@ impl fmt::Display for StatusReason {
 pub struct Problem {
     /// The kind of problem.
     pub reason: StatusReason,
-    /// For a stopped rollout: the failure of the new version, if a replica shows it.
+    /// The reason behind this one, such as the failure of a stopped rollout's new version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<StatusReason>,
     /// The affected service.

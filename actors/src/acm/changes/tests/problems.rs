@@ -184,6 +184,16 @@ fn state_that_0_3_0_has_stored_keeps_its_problems() {
 }
 
 #[test]
+fn rollout_that_stops_for_lack_of_capacity_does_not_blame_the_version() {
+    let mut case = Case::new();
+    case.lineage.failed_versions.push(web(0).0);
+    case.lineage.outdated.insert((web(0).0, 1));
+    case.lineage.unplaceable.insert(web(0));
+    let state = case.judge(2, &[of_generation(1, P::Running)]);
+    assert_eq!((reasons(&state), state.problems[0].cause), (vec![R::RolloutStopped], Some(R::Unschedulable)));
+}
+
+#[test]
 fn stopped_rollout_reports_an_outage_only_if_it_is_known() {
     let mut case = Case::new();
     case.lineage.failed_versions.push(web(0).0);

@@ -159,8 +159,30 @@ fn cluster_without_a_lead_is_not_called_unheard() {
     let row = case.member.log.app_rows(&Reading::present(&[]), None).0.remove(0);
     assert_eq!(
         row.message.unwrap(),
-        "replica a/app-0/web-0 may still be running, but cluster c-0 has no leader"
+        "replica a/app-0/web-0 may still be running, but cluster c-0 has no reachable leader"
     );
+}
+
+#[test]
+fn fence_replica_without_a_leader_is_not_blamed_on_its_version() {
+    for (policy, cause) in [("fence", Some(StatusReason::NoLeader)), ("autonomous", None)] {
+        let service = json!({
+            "name": "web", "replicasWanted": 1, "replicasReady": 0, "resources": replica(P::Starting).resources.unwrap_or_default(),
+            "partitionPolicy": policy,
+        });
+        let view = AppView { services: vec![serde_json::from_value(service).unwrap()], ..view(P::Starting) };
+        let circumstances = Circumstances {
+            now: WallTime(2),
+            lineage: &Lineage::default(),
+            origin: Origin::OwnHome,
+            is_draining: &|_| false,
+            hearing: &|_| Hearing::Leaderless,
+            waited: Micros::from_secs(600),
+            before: None,
+        };
+        let (state, _) = assess_app(&view, &[replica(P::Starting)], &circumstances);
+        assert_eq!((state.problems[0].reason, state.problems[0].cause), (StatusReason::NotReady, cause));
+    }
 }
 
 #[test]
@@ -194,8 +216,19 @@ fn taken_name_of_a_service_is_not_cured_by_lower_requests() {
 }
 
 #[test]
+fn first_version_gets_no_advice_to_roll_back() {
+    let mut case = Case::new();
+    case.lineage.failed_versions.push(web(0).0);
+    case.enter(2, &[replica(P::Failed)]);
+    let trouble = case.trouble(None);
+    assert_eq!(trouble.reason, Some(StatusReason::RolloutStopped));
+    assert!(!trouble.next.contains("codeco rollback"), "{}", trouble.next);
+}
+
+#[test]
 fn stopped_rollback_is_not_cured_by_another() {
     let mut case = Case::new();
+    case.generation = 3;
     let rollback = super::super::states::Rollback { restored: 1, failure: None, at: None };
     case.lineage.failed_versions.push(web(0).0);
     let state = AppState { rollback: Some(rollback.into()), ..case.judge(2, &[replica(P::Failed)]) };

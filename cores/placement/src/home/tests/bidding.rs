@@ -213,7 +213,7 @@ fn restarted_home_of_a_large_fleet_asks_all_clusters_about_one_application_at_a_
 #[test]
 fn replica_without_a_reachable_cluster_says_why_it_waits() {
     for (leads, reason) in [
-        (&[][..], "no cluster has joined yet"),
+        (&[][..], "no cluster has joined or reconnected yet"),
         (&[EAST], "the only cluster cannot be reached"),
         (&[EAST, WEST], "none of 2 clusters can be reached"),
     ] {
