@@ -496,6 +496,14 @@ impl Client {
 
     fn transport_failure(&self, endpoint: &ApiEndpoint, error: &ureq::Error) -> Failure {
         let failure = self.failure_of_call(endpoint, error);
+        if let Some(chosen @ ChosenAgent::OfCluster(_)) = &self.chosen
+            && tls_error(error).is_some()
+        {
+            let message = format!("no server that the context knows is {chosen}");
+            let next =
+                format!("check the name with `codeco get clusters`; or, {}", chosen_agent::WAYS_TO_AN_AGENT);
+            return Failure::new(failure.class, codes::WRONG_SERVER, message).next(next);
+        }
         if self.chosen.is_some() && failure.class != ExitClass::Error {
             return failure.next(chosen_agent::WAYS_TO_AN_AGENT);
         }

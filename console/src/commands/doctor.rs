@@ -64,7 +64,7 @@ impl DoctorArgs {
         let checks_of_silent = view.warnings.iter().map(|warning| {
             let mut check =
                 CheckView::new("answer", Verdict::Failed, "asked it to run its self-checks", warning.clone())
-                    .with_fix("`codeco get nodes` shows when it was last seen; see its log");
+                    .with_fix("check the machine, its network and its agent's log; `codeco get nodes` shows when it was last seen");
             // The member's name is the second word of the warning.
             check.member = warning.split([' ', ':']).nth(1).unwrap_or_default().to_owned();
             check

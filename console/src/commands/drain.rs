@@ -155,7 +155,7 @@ impl DrainArgs {
             if began.elapsed() > Duration::from_secs(self.timeout) {
                 let message = format!(
                     "{target}: {last_count} of {} replicas are still there after {} s: {}",
-                    initial.len(),
+                    initial.len().max(last_count),
                     self.timeout,
                     names(&remaining)
                 );
@@ -276,7 +276,11 @@ fn with_first_blocker(client: &Client, remaining: &[ReplicaView], mut failure: F
 }
 
 fn names(rows: &[ReplicaView]) -> String {
-    let names: Vec<String> = rows.iter().map(|r| format!("{}/{}-{}", r.app, r.service, r.index)).collect();
+    let name = |row: &ReplicaView| {
+        let copy = if row.extra_copy { " (second copy)" } else { "" };
+        format!("{}/{}-{}{copy}", row.app, row.service, row.index)
+    };
+    let names: Vec<String> = rows.iter().map(name).collect();
     names.join(", ")
 }
 

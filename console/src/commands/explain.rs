@@ -180,7 +180,8 @@ fn write_state(
     let apps = client.list::<AppView>("apps", of_app).map_or_default(|list| list.items);
     let mut text: String = apps.iter().map(rollback_line).collect();
     let name = of_app.app.as_ref().map_or("", |app| app.as_str());
-    text += &present::render(name, replicas, decisions, session.paint);
+    let services = apps.first().map_or(&[][..], |app| &app.services);
+    text += &present::render(name, services, replicas, decisions, session.paint);
     text.extend(
         apps.iter().filter(|_| only.is_none()).map(|app| super::problems::section(client, app, "explain")),
     );

@@ -239,9 +239,8 @@ fn nothing_found(name: &AppName, versions: &[RevisionView], to: Option<u64>) -> 
         (0..versions.len()).map(|index| numbers(&generations_of(versions, index))).collect();
     let kept = format!("the history has generation {}", kept.join(", "));
     match to {
-        Some(generation) => Failure::not_found(format!("generation {generation} of app/{name}")).next(
-            format!("after a restart, the oldest version is listed under its last generation only; {kept}"),
-        ),
+        Some(generation) => Failure::not_found(format!("generation {generation} of app/{name}"))
+            .next(format!("{kept}; older generations are not kept")),
         None => {
             let skipped = if versions.len() > 1 {
                 format!(

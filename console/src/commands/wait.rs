@@ -81,7 +81,10 @@ impl Goal {
                 match app.conditions.iter().find(|it| it.kind.eq_ignore_ascii_case(name)) {
                     Some(found) if found.status == *status => State::Done,
                     Some(found) => State::Pending(format!("has {}={:?}", found.kind, found.status)),
-                    None => State::Pending(format!("has no condition {name}")),
+                    None => {
+                        let present: Vec<_> = app.conditions.iter().map(|it| it.kind.as_str()).collect();
+                        State::Pending(format!("has no condition {name}, only {}", present.join(", ")))
+                    }
                 }
             }
         }

@@ -1,12 +1,13 @@
 //! Renders the current state of an application: one line per replica, with the reason for its status or
 //! placement.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use codeco_api::reasons::is_placed_by;
 use codeco_placement::lead::cause_words;
-use codeco_protocol::api::{DecisionView, ReplicaPhase, ReplicaView};
+use codeco_protocol::api::{DecisionView, ReplicaPhase, ReplicaView, ServiceView};
+use codeco_protocol::ids::ServiceName;
 
 use super::explain::why;
 use super::replicas::phase_tone;
@@ -19,7 +20,13 @@ const COLUMNS: &[Column] =
 
 /// Renders the table, or an empty string if there are no replicas. `decisions` are those now in effect, with
 /// each replica's choice of cluster before its choice of node.
-pub(crate) fn render(app: &str, replicas: &[ReplicaView], decisions: &[DecisionView], paint: bool) -> String {
+pub(crate) fn render(
+    app: &str,
+    services: &[ServiceView],
+    replicas: &[ReplicaView],
+    decisions: &[DecisionView],
+    paint: bool,
+) -> String {
     if replicas.is_empty() {
         return String::new();
     }
@@ -62,7 +69,7 @@ pub(crate) fn render(app: &str, replicas: &[ReplicaView], decisions: &[DecisionV
     format!(
         "app/{}: {}\n{}{}{}{}",
         clean(app),
-        counts(replicas),
+        counts(services, replicas),
         table.render(TableOptions { paint, ..TableOptions::default() }),
         footprints::summary(decisions).unwrap_or_default(),
         sources(replicas, decisions),
@@ -70,11 +77,30 @@ pub(crate) fn render(app: &str, replicas: &[ReplicaView], decisions: &[DecisionV
     )
 }
 
-/// Counts the copies as `get apps` does: jobs at rest and copies that start for the load are not missing.
-fn counts(replicas: &[ReplicaView]) -> String {
+/// Counts the replicas that have a matching copy. `limit` leaves out those that their service no longer wants.
+fn count_replicas(
+    services: &[ServiceView],
+    replicas: &[ReplicaView],
+    is_counted: fn(&ReplicaView) -> bool,
+    limit: fn(&ServiceView) -> u32,
+) -> usize {
+    let mut indices: BTreeMap<_, BTreeSet<u32>> = BTreeMap::new();
+    for replica in replicas.iter().filter(|it| is_counted(it)) {
+        indices.entry(&replica.service).or_default().insert(replica.index);
+    }
+    let count = |(name, indices): (&ServiceName, BTreeSet<u32>)| {
+        let service = services.iter().find(|service| service.name == *name);
+        indices.len().min(service.map_or(usize::MAX, |service| limit(service) as usize))
+    };
+    indices.into_iter().map(count).sum()
+}
+
+/// Counts as `get apps` does: idle jobs and copies that start for the load are not missing.
+fn counts(services: &[ServiceView], replicas: &[ReplicaView]) -> String {
     let count = |is_counted: fn(&ReplicaView) -> bool| replicas.iter().filter(|it| is_counted(it)).count();
-    let ready = count(|it| it.ready);
-    let wanted = count(|it| it.phase != ReplicaPhase::Finished && !it.scaling_up);
+    let ready = count_replicas(services, replicas, |it| it.ready, |it| it.replicas_ready);
+    let is_wanted = |it: &ReplicaView| it.phase != ReplicaPhase::Finished && !it.scaling_up;
+    let wanted = count_replicas(services, replicas, is_wanted, |it| it.replicas_wanted);
     let finished = count(|it| it.phase == ReplicaPhase::Finished && !it.is_scheduled());
     let scheduled = count(|it| it.phase == ReplicaPhase::Finished && it.is_scheduled());
     let clause = |count: usize, one: &str, many: &str| match count {
@@ -149,10 +175,28 @@ mod tests {
         for ready in [1, 0] {
             app.replicas_ready = ready;
             replicas[0].ready = ready == 1;
-            assert_eq!(counts(&replicas), format!("{ready} of 1 replicas are ready now, 1 has finished"));
+            assert_eq!(
+                counts(&[], &replicas),
+                format!("{ready} of 1 replicas are ready now, 1 has finished")
+            );
             assert_eq!(app.cells(fleet::NOW)[3].text, format!("{ready}/1"));
         }
         replicas[0].scaling_up = true;
-        assert_eq!(counts(&replicas), "no replica is ready now, 1 has finished, 1 starts for the load");
+        assert_eq!(counts(&[], &replicas), "no replica is ready now, 1 has finished, 1 starts for the load");
+    }
+
+    #[test]
+    fn second_copies_and_surplus_replicas_are_not_counted() {
+        let service =
+            ServiceView { replicas_wanted: 2, replicas_ready: 1, ..fleet::app().services.remove(0) };
+        let copy = |index, ready| ReplicaView {
+            service: service.name.clone(),
+            index,
+            ready,
+            ..fleet::replicas().remove(0)
+        };
+        let rows = [copy(0, true), copy(0, true), copy(1, false), copy(2, true)];
+        assert_eq!(counts(&[], &rows[..3]), "1 of 2 replicas are ready now");
+        assert_eq!(counts(&[service], &rows), "1 of 2 replicas are ready now");
     }
 }

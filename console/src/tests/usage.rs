@@ -190,6 +190,6 @@ fn explain_says_what_learned_use_has_added() {
     decision.usage = vec!["not on a: its peak meets that of db".to_owned()];
     let details = crate::render::explain::render(&decision, NOW, false);
     assert!(details.contains("\n  use at that time: not on a: its peak meets that of db\n"), "{details}");
-    let state = crate::render::present::render("media", &fleet::replicas(), &[decision], false);
+    let state = crate::render::present::render("media", &[], &fleet::replicas(), &[decision], false);
     assert!(state.contains("\n  origin-0: not on a: its peak meets that of db\n"), "{state}");
 }
