@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_placement::home::HomeNote;
+use codeco_placement::home::{App, HomeNote, ServiceSpec};
 use codeco_placement::ledger::LedgerRecord;
 use codeco_protocol::api::RolloutPhase;
 use codeco_protocol::ids::{AppUid, ReplicaId, ServiceName};
@@ -82,6 +82,10 @@ impl BadVersion {
         self.lost_clusters.insert(cluster);
     }
 
+    fn target<'a>(&self, scene: &'a impl Scene) -> Option<(&'a App, &'a ServiceSpec)> {
+        Some((scene.home_of(self.app)?.1, scene.service(self.app, &self.service)?))
+    }
+
     fn copies<'a>(&'a self, scene: &'a impl Scene) -> impl Iterator<Item = (usize, &'a Process)> {
         scene.copies().filter(move |(host, process)| {
             let replica = &process.workload.replica;
@@ -134,9 +138,7 @@ impl BadVersion {
     /// Checks that a replica keeps its only serving copy if the node could run the bad version beside it.
     fn check_overlap(&self, scene: &impl Scene, host: usize, stopped: &Process) -> Result<(), Violation> {
         let Workload { replica, spec, .. } = &stopped.workload;
-        let Some(((_, app), service)) = scene.home_of(self.app).zip(scene.service_of(replica)) else {
-            return Ok(());
-        };
+        let Some((app, service)) = self.target(scene) else { return Ok(()) };
         let further = Place { spot: Spot::Index(u32::MAX), ..scene.place_of(host, &stopped.workload) };
         let can_overlap = !stopped.needs_lease()
             && !has_moved(scene, &stopped.workload)
@@ -171,10 +173,7 @@ impl BadVersion {
 
     /// Checks drains and automatic rollbacks, before the user withdraws the version.
     pub(crate) fn check_end(&self, scene: &impl Scene, now: u64) -> Result<(), Violation> {
-        let Some(((_, app), service)) = scene.home_of(self.app).zip(scene.service(self.app, &self.service))
-        else {
-            return Ok(());
-        };
+        let Some((app, service)) = self.target(scene) else { return Ok(()) };
         let owes_rollback = app.spec.manifest_json.contains("\"autoRollback\":true");
         for (host, process) in self.copies(scene) {
             let copy = &process.workload;

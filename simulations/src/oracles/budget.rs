@@ -153,11 +153,8 @@ impl Budget {
         }
         self.interruptions += 1;
         self.missed.insert(replica.clone());
-        let missed: Vec<_> = self
-            .missed
-            .iter()
-            .filter(|it| (it.app, &it.service) == (replica.app, &replica.service))
-            .collect();
+        let is_sibling = |other: &&ReplicaId| (other.app, &other.service) == (replica.app, &replica.service);
+        let missed: Vec<_> = self.missed.iter().filter(is_sibling).collect();
         let budget = self.budgets.get(&(replica.app, replica.service.clone())).copied().unwrap_or(0);
         let exemption = missed.iter().find_map(|it| ownership.exemption(it));
         check_unless(exemption, missed.len() <= budget as usize, Invariant::Budget, || {
