@@ -497,9 +497,10 @@ impl Client {
     fn transport_failure(&self, endpoint: &ApiEndpoint, error: &ureq::Error) -> Failure {
         let failure = self.failure_of_call(endpoint, error);
         if let Some(chosen @ ChosenAgent::OfCluster(_)) = &self.chosen
-            && tls_error(error).is_some()
+            && let Some(tls) = tls_error(error)
         {
-            let message = format!("no server that the context knows is {chosen}");
+            let message =
+                format!("no server that the context knows is {chosen} ({}: {tls})", endpoint.server);
             let next =
                 format!("check the name with `codeco get clusters`; or, {}", chosen_agent::WAYS_TO_AN_AGENT);
             return Failure::new(failure.class, codes::WRONG_SERVER, message).next(next);
