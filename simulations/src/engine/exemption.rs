@@ -41,8 +41,8 @@ pub(crate) enum Exemption {
     /// The oracle cannot tell whether a node meets the service's `ASSURED` channel, the spread of a job with more
     /// replicas than it allows in one place, or the energy limit of an application whose home is an agent.
     UnjudgedDemand,
-    /// The replica waits for its turn in a rollout or drain that has stopped at a replica that fits nowhere, at a failed
-    /// run or at an empty group. Going on would exceed the disruption budget, or spread an unproven version.
+    /// The replica waits for its turn in a rollout that has stopped at a replica that fits nowhere, at a failed run or
+    /// at an empty group. Going on would exceed the disruption budget, or spread an unproven version.
     StoppedRollout,
     /// Another replica took or freed capacity just as the copy was told to stop first, within the disruption budget.
     CapacityChanged,

@@ -175,10 +175,6 @@ impl BadVersion {
     pub(crate) fn check_end(&self, scene: &impl Scene, now: u64) -> Result<(), Violation> {
         let Some((app, service)) = self.target(scene) else { return Ok(()) };
         let owes_rollback = app.spec.manifest_json.contains("\"autoRollback\":true");
-        let fits = |from, copy: &Workload, to| scene.can_run(to, app, service, &scene.place_of(from, copy));
-        let drained = self.copies(scene).filter(|(host, _)| self.drains_began.contains_key(host));
-        let stranded = drained.filter(|(from, it)| !scene.hosts().any(|to| fits(*from, &it.workload, to)));
-        let is_budget_held = stranded.count() >= service.max_unavailable.max(1) as usize;
         for (host, process) in self.copies(scene) {
             let copy = &process.workload;
             check(!(owes_rollback && is_crashing(&copy.spec)), Invariant::RolledBack, || {
@@ -187,9 +183,9 @@ impl BadVersion {
             if self.drains_began.get(&host).is_none_or(|began| now <= began + DRAINS_WITHIN) {
                 continue;
             }
-            let can_move = scene.neighbours(host).any(|other| fits(host, copy, other));
-            let unjudged = Exemption::UnjudgedDemand.when(has_unjudged_demands(app, service));
-            let exemption = unjudged.or(Exemption::StoppedRollout.when(can_move && is_budget_held));
+            let place = scene.place_of(host, copy);
+            let can_move = scene.neighbours(host).any(|other| scene.can_run(other, app, service, &place));
+            let exemption = Exemption::UnjudgedDemand.when(has_unjudged_demands(app, service));
             check_unless(exemption, !can_move, Invariant::Contained, || {
                 format!("{} {} is still on the drained node {host}", copy.replica, copy.token)
             })?;
