@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use codeco_api::EndpointView;
 use codeco_hub::fleet::Filter;
-use codeco_protocol::api::{ClusterView, List, codes};
+use codeco_protocol::api::{ClusterView, codes};
 use codeco_protocol::ids::ClusterName;
 use codeco_transport::identity::ExpectedPeer;
 
@@ -99,10 +99,10 @@ impl Client {
             // This request waits until the agent accepts the token's proof. The command reports any other failure.
             let _ = hub.api_authority_of(agent.clone());
         } else if let ChosenAgent::OfCluster(cluster) = chosen
+            // A listed member may be in a cluster that the hub has not heard of.
+            && context.members.is_empty()
             && !agents.is_empty()
             && hub.lacks_cluster(cluster)
-            // A listed member may be in a cluster that the hub has not heard of.
-            && !Self::at_known_agent(context, &[], chosen).is_ok_and(|listed| listed.clusters().is_ok())
         {
             let message = format!("the hub knows no cluster {cluster}");
             let failure = Failure::new(ExitClass::Unreachable, codes::NODE_UNREACHABLE, message);
@@ -113,12 +113,8 @@ impl Client {
 
     /// Returns `true` if the whole list of clusters is known, and lacks this one.
     fn lacks_cluster(&self, cluster: &ClusterName) -> bool {
-        self.clusters()
+        self.list_in_pages::<ClusterView>("clusters", &Filter::default())
             .is_ok_and(|list| list.warnings.is_empty() && list.items.iter().all(|it| it.name != *cluster))
-    }
-
-    fn clusters(&self) -> Result<List<ClusterView>, Failure> {
-        self.list_in_pages("clusters", &Filter::default())
     }
 
     /// Like `at_agent`, but looks only among `agents` and the context's members.
