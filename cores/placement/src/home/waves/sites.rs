@@ -338,15 +338,18 @@ impl Site {
             || stability == Stability::CrashLooping
             || (has_new_copy && waited >= policy.progress_deadline)
             || (is_awaited && self.state == SiteState::Failed);
+        let awaits_report = survey.unreported > 0 && waited < REPORT_WAIT_MAX;
+        // A replica that has moved here may bring the version, whatever the window.
+        let may_be_starting = survey.unready > 0 || awaits_report;
         if has_failed {
             SiteState::Failed
-        } else if survey.outdated > 0 && survey.awaiting_window == survey.outdated && survey.unready == 0 {
+        } else if survey.outdated > 0 && survey.awaiting_window == survey.outdated && !may_be_starting {
             SiteState::Closed
         } else if self.is_admitted {
             SiteState::Updating
         } else if has_new_copy {
             SiteState::Unready
-        } else if survey.unreported > 0 && waited < REPORT_WAIT_MAX {
+        } else if awaits_report {
             SiteState::Unknown
         } else if survey.has_work() || survey.deselected > 0 {
             SiteState::Due
@@ -403,6 +406,11 @@ mod tests {
             (Survey { deselected: 1, ..serving }, [Due; 3], [Due; 3]),
             (Survey { awaiting_window: 1, ..outdated }, [Closed; 3], [Closed; 3]),
             (Survey { awaiting_window: 1, unready: 1, ..outdated }, unready, overdue),
+            (
+                Survey { awaiting_window: 1, unreported: 1, ..outdated },
+                [Unknown, Closed, Closed],
+                [Updating, Closed, Closed],
+            ),
             (Survey { is_reachable: false, is_picked: true, ..outdated }, [Off; 3], [Off; 3]),
         ] {
             assert_eq!(states(Site::default(), [survey; 3]), outside_its_wave, "{survey:?}");
