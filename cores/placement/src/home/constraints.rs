@@ -212,6 +212,10 @@ impl Home {
             if held.phase == Some(RunPhase::Finished) && !held.is_parked() && !service.spec.is_job() {
                 continue;
             }
+            // Nor may a failed copy in a deselected place keep out the new version, which its removal waits for.
+            if held.phase == Some(RunPhase::Failed) && self.awaits_removal(app, service, &app.replicas[key]) {
+                continue;
+            }
             let node = held.accepted.as_ref().map(|(_, node, _)| node);
             let traits = self.clusters.get(&held.cluster).map(|facts| &facts.traits);
             let zone =

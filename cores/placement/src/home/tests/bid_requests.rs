@@ -8,6 +8,7 @@ use codeco_protocol::usage::{Admission, BidUsage, HOUR_MS_DEFAULT, ServiceKey, U
 
 use super::assured_channels::connected;
 use super::bid_rounds::{demands_to, describe_clusters, place_where};
+use super::simulated_fleet::{Fleet, manifest, per_cluster};
 use super::*;
 
 #[test]
@@ -153,4 +154,19 @@ fn round_of_late_bids_keeps_the_known_reason() {
     let known = reason(&fixture).unwrap();
     (0..20).for_each(|_| drop(fixture.advance(Micros::from_secs(1))));
     assert_eq!(reason(&fixture), Some(known));
+}
+
+#[test]
+fn failed_copy_in_a_deselected_place_does_not_keep_the_new_version_out_of_its_zone() {
+    for (phase, expected) in [(RunPhase::Ready, 1), (RunPhase::Failed, 0)] {
+        let mut fleet = Fleet::running(2, per_cluster(1));
+        fleet.clusters[0].traits.zones = vec![("n".parse().unwrap(), "hall".into())];
+        fleet.set_label(1, "tier", "core");
+        fleet.set_phase(0, 1, phase);
+        fleet.set_phase(1, 2, RunPhase::Starting);
+        fleet.apply(manifest(2, "each: cluster, clusterSelector: {tier: core}, spread: {maxPerZone: 1}"));
+        let (app, key) = (fleet.app(), (replica(1).service, 1));
+        let rules = fleet.home.rules_for(app, &key, &app.spec.services[0], &fleet.clusters[1]);
+        assert_eq!(rules.zones_elsewhere.len(), expected, "{phase:?}");
+    }
 }
