@@ -29,6 +29,14 @@ impl Home {
         held.leaving == DrainOutlook::MustLeaveCluster || self.drained.contains(&held.cluster)
     }
 
+    /// Returns `true` if a copy serves, but must leave its node or cluster for a drain or a preemption.
+    pub(super) fn serves_until_moved(&self, held: &HomeMandate) -> bool {
+        // A copy whose update fits nowhere is reported as leaving too.
+        let is_updating = held.rolling.is_some_and(|pick| Some(pick.generation) > held.reported_generation());
+        let must_leave = held.leaving != DrainOutlook::NotDraining || self.must_leave_cluster(held);
+        must_leave && !is_updating && self.is_serving(held)
+    }
+
     /// Returns `true` if a replica gets its mandate in another cluster before the present one is recalled.
     pub(super) fn may_start_successor_first(&self, app: &App, key: &(ServiceName, u32)) -> bool {
         // At most two copies run.

@@ -13,7 +13,8 @@
 //! A copy that its node rejects is gone at once. The rejection stands in for it, so such a rollout stops too.
 //!
 //! A stopped rollout blocks no drain: copies move in the version that they have. A stuck update gives up its share of
-//! the budget, and a broken new copy that is in the way gives place to the last good version (`last_good.rs`).
+//! the budget, and a broken new copy that is in the way gives place to the last good version (`last_good.rs`). A move
+//! that no cluster takes gives up its pick while other copies can move within their clusters.
 //!
 //! Waves and maintenance windows (`waves/`) limit the clusters whose copies may be picked for an update.
 //! Taking a replica from a deselected place (`deselection.rs`) needs a slot too, and comes after the updates.
@@ -75,6 +76,8 @@ struct Planner<'a> {
     has_failed_everywhere: bool,
     /// True if a serving copy has to stop for a drain or a preemption, with no successor beside it.
     drain_needs_budget: bool,
+    /// True if a serving copy has to leave its node, and its cluster has another for it.
+    has_local_move: bool,
     step: RolloutStep,
 }
 
@@ -105,6 +108,14 @@ impl Planner<'_> {
     fn yields_to_drain(&self, index: u32) -> bool {
         let held = self.app.replica(&self.service.name, index).and_then(|entry| entry.mandate.as_ref());
         self.drain_needs_budget && held.is_some_and(|it| self.is_update_stuck(index, it))
+    }
+
+    /// Returns `true` if no cluster takes a replica that must leave its own, and another move could use its budget.
+    fn yields_to_local_move(&self, index: u32, held: &HomeMandate) -> bool {
+        self.has_local_move
+            && self.home.must_leave_cluster(held)
+            && self.home.serves_until_moved(held)
+            && self.app.replica(&self.service.name, index).is_some_and(|entry| entry.waiting.is_some())
     }
 
     /// Returns the indices of the replicas, in groups that share a budget.
@@ -254,6 +265,13 @@ impl Planner<'_> {
             held.leaving == DrainOutlook::NotDraining && home.must_leave_cluster(held);
         if !is_outdated && is_only_in_drained_cluster && home.is_held_by_data(app, service, index) {
             return self.let_stay(index, held.id, pick);
+        }
+        if self.yields_to_local_move(index, held) {
+            if pick.is_some() {
+                self.set_pick(index, held.id, None);
+            }
+            budget.unavailable += u32::from(self.may_use_withdrawn_pick(index, held, true));
+            return self.wait(index, RolloutWait::Room);
         }
         let is_reachable = home.is_reachable(&held.cluster);
         let is_out_of_reach = !is_reachable || matches!(held.phase, None | Some(RunPhase::Waiting));
@@ -530,12 +548,11 @@ impl Home {
             service.spec.partition == PartitionPolicy::Fence || self.may_need_exclusive_source(service);
         let drain_needs_budget = app.mandates_of(&service.name).any(|(key, held)| {
             let is_surplus = !app.wants(&key.0, key.1) && self.must_leave_cluster(held);
-            // A copy whose update fits nowhere is reported as leaving too.
-            let is_updating =
-                held.rolling.is_some_and(|pick| Some(pick.generation) > held.reported_generation());
-            let must_leave = held.leaving != DrainOutlook::NotDraining || self.must_leave_cluster(held);
-            (is_surplus || stops_first) && !is_updating && must_leave && self.is_serving(held)
+            (is_surplus || stops_first) && self.serves_until_moved(held)
         });
+        let has_local_move = app
+            .mandates_of(&service.name)
+            .any(|(_, held)| self.serves_until_moved(held) && !self.must_migrate(held));
         let mut planner = Planner {
             home: self,
             app,
@@ -543,6 +560,7 @@ impl Home {
             may_remove,
             has_failed_everywhere,
             drain_needs_budget,
+            has_local_move,
             step: RolloutStep::default(),
         };
         // A service that is placed near other services, its leaders, waits until they have finished their

@@ -117,3 +117,23 @@ fn replica_that_must_change_its_cluster_is_not_replaced_where_it_is() {
     fleet.apply(manifest(2, "clusterSelector: {tier: core}"));
     assert_eq!((fleet.progress().moving, fleet.versions()), (vec![0], vec![1]));
 }
+
+#[test]
+fn move_that_no_cluster_takes_gives_way_to_one_within_a_cluster_and_then_goes_on() {
+    for policy in ["fence", "autonomous"] {
+        let placement = format!("replicas: 2, spread: {{maxPerCluster: 1}}, partitionPolicy: {policy}");
+        let mut fleet = Fleet::running(3, manifest(1, &placement));
+        let [blocked, movable] = [0, 1].map(|index| fleet.assignment_of(index).unwrap().0);
+        fleet.full = vec![0, 1, 2];
+        fleet.change(blocked, |held| held.leaving = DrainOutlook::MustLeaveCluster);
+        fleet.run(5);
+        fleet.change(movable, |held| held.leaving = DrainOutlook::MovableInCluster);
+        fleet.run(5);
+        assert_eq!(fleet.each(|held| held.offered.1), [ReplacePolicy::Keep, ReplacePolicy::StopFirst]);
+
+        fleet.change(movable, |held| held.leaving = DrainOutlook::NotDraining);
+        fleet.full = vec![blocked];
+        fleet.run(60);
+        assert_eq!(fleet.assignment_of(0), Some((3 - blocked - movable, 1)), "{policy}");
+    }
+}
