@@ -68,6 +68,8 @@ impl Lead {
             m.reporting.rollback = Some(rollback);
         }
         offer.spec.generation = rollback.restored;
+        // The confirmation frees the pick's budget at once, and this offer may be a late duplicate.
+        offer.permission.0 = ReplacePolicy::Keep;
         if has_later_spec {
             self.restore_spec(now, &offer, out);
         }

@@ -68,6 +68,18 @@ fn late_offer_of_the_withdrawn_generation_is_ignored_but_a_newer_one_is_taken() 
 }
 
 #[test]
+fn late_offer_of_a_rollback_permits_no_move_of_the_copy_that_it_leaves_alone() {
+    let mut harness = with_waiting_update();
+    offer_update(&mut harness, 3, Some(ROLLBACK));
+    harness.lead.members.get_mut(&N1).unwrap().facts.as_mut().unwrap().draining = true;
+    let permission = |harness: &Harness| harness.lead.mandates().next().unwrap().1.change.replace;
+    offer_update(&mut harness, 3, Some(ROLLBACK));
+    assert_eq!(permission(&harness), ReplacePolicy::Keep);
+    offer_update(&mut harness, 1, None);
+    assert_eq!(permission(&harness), ReplacePolicy::Overlap);
+}
+
+#[test]
 fn rollback_to_another_generation_than_the_running_one_is_an_ordinary_update() {
     let mut harness = with_waiting_update();
     let sent = offer_update(&mut harness, 3, Some(Rollback { restored: 2, newest: 3 }));
