@@ -69,6 +69,21 @@ fn surplus_replica_covers_a_broken_one_during_its_rollback() {
 }
 
 #[test]
+fn surplus_replica_covers_one_that_may_yet_start_the_withdrawn_version() {
+    let placement = |replicas| format!("replicas: {replicas}, rollout: {{waves: [1], soak: 2s}}");
+    let mut fleet = Fleet::running(1, manifest(1, &placement(2)));
+    fleet.run(12);
+    fleet.mute = vec![0];
+    fleet.apply(manifest(2, &placement(2)));
+    fleet.apply(manifest(2, &placement(1)));
+    fleet.apply(manifest(1, &placement(1)));
+    assert!(!is_recalled(&fleet, 1));
+    fleet.mute.clear();
+    fleet.run(12);
+    assert!(is_recalled(&fleet, 1));
+}
+
+#[test]
 fn surplus_replica_covers_a_broken_one_that_changes_its_node() {
     let placement = |replicas| format!("replicas: {replicas}, disruptionBudget: {{maxUnavailable: 0}}");
     let mut fleet = with_bad_version(1, &placement(2));

@@ -193,7 +193,14 @@ impl Home {
     /// Returns `true` if a service's newest version serves, and no update that could still fail is under way.
     pub(in crate::home) fn is_rolled_out(&self, app: &App, service: &ServiceSpec) -> bool {
         let has_ended = if let Some((policy, run)) = app.policy().zip(app.waves.runs.get(&service.name)) {
+            // Its cluster counts as updated, but the leader may be about to start the withdrawn version.
+            let is_in_doubt = |held: &HomeMandate| {
+                held.rolling.is_some()
+                    && app.unconfirmed_rollback(service, held).is_some()
+                    && self.is_reachable(&held.cluster)
+            };
             run.has_passed_all_waves(policy)
+                && !app.mandates_of(&service.name).any(|(_, held)| is_in_doubt(held))
         } else {
             let is_settled = |held: &HomeMandate| {
                 held.rolling.is_none() && (held.accepted.is_some() || !self.is_reachable(&held.cluster))
