@@ -234,7 +234,12 @@ impl Planner<'_> {
             // A scheduled job that has failed does not serve before its next time, which may be a year away.
             let has_failed = service.has_failed(held)
                 || (held.phase == Some(RunPhase::Failed) && service.spec.schedule().is_some());
-            home.is_serving(held) || has_failed
+            // A move whose version fits nowhere must not keep out the newest one, which may.
+            let is_dead_end = pick.generation == KEEP_VERSION
+                && held.lacks_node(&service.spec)
+                && clearance == Clearance::Given
+                && !app.has_failed_version(service);
+            home.is_serving(held) || has_failed || is_dead_end
         } else {
             matches!(clearance, Clearance::Withheld(_))
         };

@@ -137,3 +137,21 @@ fn move_that_no_cluster_takes_gives_way_to_one_within_a_cluster_and_then_goes_on
         assert_eq!(fleet.assignment_of(0), Some((3 - blocked - movable, 1)), "{policy}");
     }
 }
+
+#[test]
+fn replica_that_has_left_its_node_and_finds_no_other_is_offered_the_new_version() {
+    let placement = "each: cluster, disruptionBudget: {maxUnavailable: 0}";
+    let mut fleet = Fleet::running(2, manifest(1, placement));
+    fleet.full = vec![0];
+    fleet.apply(manifest(2, placement));
+    fleet.mute = vec![1];
+    fleet.set_phase(1, 1, RunPhase::Leaving);
+    fleet.change(1, |held| held.leaving = DrainOutlook::MovableInCluster);
+    fleet.set_phase(1, 1, RunPhase::Waiting);
+    fleet.change(1, |held| held.leaving = DrainOutlook::NotDraining);
+    fleet.mute.clear();
+    fleet.run(2);
+    assert_eq!(fleet.each(|held| held.offered.0), [2, KEEP_VERSION]);
+    fleet.run(20);
+    assert_eq!(fleet.each(|held| held.offered)[1], (2, ReplacePolicy::Keep));
+}
