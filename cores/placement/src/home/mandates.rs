@@ -469,6 +469,9 @@ impl Home {
             let entry = self.replica_mut(replica).filter(|entry| entry.newest_held().is_none());
             if entry.is_some_and(|e| e.is_last(mandate) && e.last_cluster.as_ref() == Some(cluster)) {
                 self.record_checkpoint(replica, mandate, checkpoint, out);
+            } else if self.lacks_checkpoint_of_other_home(replica, mandate) {
+                let stale = checkpoint.map(|it| Checkpoint { fresh: false, ..it });
+                self.record_checkpoint(replica, mandate, stale, out);
             }
             return;
         };
@@ -524,6 +527,18 @@ impl Home {
         }
     }
 
+    /// Returns `true` if a replica without a cluster may have left its latest checkpoint under another home's mandate.
+    fn lacks_checkpoint_of_other_home(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
+        let Some(app) = self.app(replica.app).filter(|app| app.may_have_other_home()) else { return false };
+        // With `each`, the other home may have used this index for another place.
+        app.service(&replica.service).is_some_and(|service| service.spec.each().is_none())
+            && app.replica(&replica.service, replica.index).is_some_and(|entry| {
+                let is_older =
+                    |(known, _): &(MandateId, Checkpoint)| *known < mandate && !entry.is_last(*known);
+                entry.newest_held().is_none() && entry.checkpoint.as_ref().is_none_or(is_older)
+            })
+    }
+
     /// Journals the checkpoint returned with a mandate, unless one from a later mandate is known: a lost
     /// cluster may return its mandate after a later holder did.
     fn record_checkpoint(
@@ -535,9 +550,11 @@ impl Home {
     ) {
         let (Some(entry), Some(mut checkpoint)) = (self.replica_mut(replica), returned) else { return };
         // If the replica was reassigned in the meantime, it may already have run again.
-        checkpoint.fresh &= entry.is_last(mandate);
+        let is_last = entry.is_last(mandate);
+        checkpoint.fresh &= is_last;
         let candidate = (mandate, checkpoint);
-        if entry.checkpoint.as_ref().is_none_or(|stored| stored.0 <= mandate && *stored != candidate) {
+        // Another home's mandate may have a higher number than this home's last.
+        if entry.checkpoint.as_ref().is_none_or(|it| (it.0 <= mandate || is_last) && *it != candidate) {
             let (mandate, checkpoint) = candidate;
             self.record(
                 HomeRecord::CheckpointReturned { replica: replica.clone(), mandate, checkpoint },

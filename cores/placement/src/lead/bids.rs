@@ -87,6 +87,9 @@ impl Lead {
         if !self.ready || demands.len() > REPLICAS_PER_APP_MAX as usize {
             return;
         }
+        for demand in demands {
+            self.pass_checkpoint_to(from, &demand.replica, out);
+        }
         self.cache_loads();
         // Nodes whose room is set aside for a preempting replica of a higher class are not offered.
         let refused = self.earmarked_nodes(now).closed_to(context.demands.priority).collect();

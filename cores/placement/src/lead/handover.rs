@@ -164,6 +164,18 @@ impl Lead {
         }
     }
 
+    /// Repeats for an adopter the hand-back that took a replica's checkpoint to another home. Backups lack it, and the
+    /// next copy may go to another cluster.
+    pub(super) fn pass_checkpoint_to(&self, home: MemberId, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
+        let with_checkpoint = self.returns_of(replica).filter(|it| it.checkpoint.is_some());
+        if let Some(last) = with_checkpoint.max_by_key(|it| it.epoch)
+            && last.epoch.owner != home
+            && !self.mandates.contains_key(replica)
+        {
+            self.send(home, self.handed_back_message(replica.clone(), last.epoch, last.mandate, None), out);
+        }
+    }
+
     /// Journals that the copy with `token` is about to receive the checkpoint. This comes first, because the
     /// copy may run and leave no checkpoint of its own.
     pub(super) fn hand_over(&mut self, replica: &ReplicaId, token: Token, out: &mut Vec<LeadOutput>) {

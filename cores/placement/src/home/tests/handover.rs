@@ -106,3 +106,21 @@ fn late_checkpoint_of_the_last_holder_replaces_an_earlier_one_and_that_of_anothe
         assert_eq!(offered_checkpoint(&fixture.answer_bids(&asked, WEST)), Some(expected));
     }
 }
+
+#[test]
+fn adopter_passes_on_the_latest_checkpoint_of_assignments_that_its_backup_lacks() {
+    let (_, mut adopter, _) = super::adoption::adopted();
+    let mut scaled = super::adoption::adoptable(PartitionPolicy::Autonomous);
+    scaled.services[0].replicas = 3;
+    let asked = adopter.apply(scaled);
+    let checkpoint =
+        |text: &str, fresh| Checkpoint { reference: Reference::read(text.as_bytes()).unwrap(), fresh };
+    for (lead, mandate, text) in [(EAST, 1, "first"), (WEST, 3, "third"), (EAST, 2, "second")] {
+        let (term, epoch) = (term(1, lead), Epoch { number: 1, owner: HOME });
+        let (mandate, replica, checkpoint) = (MandateId(mandate), replica(2), checkpoint(text, true));
+        adopter.receive(lead, M::HandedBack { term, epoch, mandate, replica, declined: None, checkpoint });
+    }
+    let mut sent = adopter.answer_bids(&asked, WEST);
+    sent.retain(|(_, message)| matches!(message, M::Offer { replica, .. } if replica.index == 2));
+    assert_eq!(offered_checkpoint(&sent), Some(checkpoint("third", false)));
+}

@@ -4,6 +4,7 @@
 //! node is its free millicores.
 
 use codeco_protocol::checkpoint::{Checkpoint, Reference};
+use codeco_protocol::messages::Demand;
 
 use super::*;
 
@@ -241,4 +242,26 @@ fn assignment_of_a_later_home_inherits_the_checkpoint_that_the_former_one_got() 
     let (node, token) = find_reserve(&harness.receive(HUB, offer)).unwrap();
     let sent = harness.receive(node, M::Reserved { replica: replica(), token });
     assert_eq!(committed_checkpoint(&sent), Some(Checkpoint { reference: reference_seven(), fresh: false }));
+}
+
+#[test]
+fn adopter_that_asks_for_a_bid_gets_the_checkpoint_that_the_former_home_got() {
+    const ADOPTER: MemberId = MemberId(77);
+    let (mut harness, token, left) = with_late_checkpoint();
+    harness.send_recall(1);
+    harness.receive(N1, left);
+    harness.send_closed(N1, token, ClosedReason::Stopped);
+    let M::Offer { context, rules, .. } = harness.offer(2, 1, PartitionPolicy::Fence) else { panic!() };
+    let demand = Demand {
+        replica: replica(),
+        resources: size(1),
+        node_selector: vec![],
+        rules,
+        has_fence_policy: true,
+    };
+    for (asker, expected) in [(ADOPTER, true), (HOME, false)] {
+        let request = M::BidRequest { request: 1, context: context.clone(), demands: vec![demand.clone()] };
+        let sent = harness.receive(asker, request);
+        assert_eq!(matches!(sent[0].1, M::HandedBack { .. }), expected, "{sent:?}");
+    }
 }
