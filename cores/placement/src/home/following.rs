@@ -197,7 +197,7 @@ impl Home {
             Supply::Unseen
         } else {
             let needs = app.required_needs_of(key);
-            let has_them = |facts: &ClusterFacts| self.supply(&needs, &facts.name) == Supply::Present;
+            let has_them = |facts: &ClusterFacts| self.has_node_with_sources(service, &needs, &facts.name);
             let may_move = app.pin(key).is_none() && self.tied_cluster(app, key).is_none();
             match self.supply(&needs, &held.cluster) {
                 Supply::Absent if may_move && self.clusters_for(app, service).any(has_them) => {

@@ -10,6 +10,7 @@ use codeco_protocol::sources::{ClassReport, Need};
 use codeco_protocol::units::{BootTime, WallTime};
 
 use super::{App, ClusterFacts, Home, ServiceSpec};
+use crate::lead::has_labels;
 use crate::sources::{Now, Obstacle, SourceBook, SourcesByNode, Uncertainty, Verdict};
 
 /// The facts of the live nodes of each cluster that a home sees. A cluster that it sees only in part is left out.
@@ -192,6 +193,22 @@ impl Home {
             }
         }
         supply
+    }
+
+    /// Returns `true` if a node of a cluster meets all of `needs`, and is not known to lack a label of the service.
+    pub(super) fn has_node_with_sources(
+        &self,
+        service: &ServiceSpec,
+        needs: &[Need],
+        cluster: &ClusterName,
+    ) -> bool {
+        let Some(book) = self.sources.books.get(cluster) else { return false };
+        book.nodes().keys().any(|node| {
+            let name = self.sources.node_names.get(node);
+            let reported = name.and_then(|name| self.nodes.get(&(cluster.clone(), name.clone())));
+            reported.is_none_or(|it| has_labels(&service.node_selector, &it.facts))
+                && needs.iter().all(|need| book.obstacle(self.clocks(), *node, need).is_none())
+        })
     }
 
     /// Returns the reason why no node of a cluster has what `needs` asks for; `None` if one has, or may have.

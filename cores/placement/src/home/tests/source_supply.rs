@@ -1,7 +1,7 @@
 //! Tests of a home's knowledge of the sources in each cluster.
 
 use codeco_protocol::sources::SourceState::{Fresh, Stale, Unknown};
-use codeco_protocol::sources::{ClassReport, NeededSources, Reach, WatchState};
+use codeco_protocol::sources::{ClassReport, NeededSources, Reach, SOURCES_LABEL, WatchState};
 
 use super::bid_rounds::{bid_where, demands_to, next_round, waiting_reason};
 use super::source_ties::per_source;
@@ -90,4 +90,22 @@ fn only_the_cluster_with_its_own_source_is_asked_about_a_replica() {
         waiting_reason(fixture)
     );
     assert!(!fixture.home.replica_mut(&replica(0)).unwrap().waits_for_a_source(), "it waits for capacity");
+}
+
+#[test]
+fn source_on_a_node_that_the_new_version_excludes_is_no_reason_to_move() {
+    for (selector, expected) in [(SOURCES_LABEL, Supply::Elsewhere), ("ssd", Supply::Absent)] {
+        let mut sites = Sites::with(&[(EAST, "a")]);
+        sites.apply(reader(1));
+        sites.run(5);
+        sites.mute = vec![EAST, WEST];
+        sites.set(EAST, "a", Stale);
+        sites.set(WEST, "a", Fresh);
+        let mut update = reader(1);
+        update.services[0].node_selector = vec![(selector.to_owned(), "true".to_owned())];
+        sites.apply(update);
+        sites.run(20);
+        let held = sites.fixture.home.replica_mut(&replica(0)).unwrap().mandate.as_ref().unwrap();
+        assert_eq!(held.supply, expected);
+    }
 }
