@@ -40,6 +40,26 @@ impl Mandate {
         Self::new(self.epoch, self.mandate, spec, selector, self.context.clone(), self.rules.clone())
     }
 
+    /// Returns the offer that a home would make of the fallback version.
+    fn offer_of(&self, replica: &ReplicaId, fallback: &FallbackVersion) -> Option<Offer> {
+        let (mut spec, node_selector) = fallback.contents()?;
+        spec.set_in_place_parts(self.spec.in_place_parts());
+        Some(Offer {
+            epoch: self.home,
+            mandate: self.mandate,
+            replica: replica.clone(),
+            spec,
+            node_selector,
+            context: self.context.clone(),
+            rules: self.rules.clone(),
+            permission: (ReplacePolicy::Keep, None),
+            rollback: None,
+            range: None,
+            omitted_parts: None,
+            fallback: None,
+        })
+    }
+
     /// Returns `true` if an offer would stop a copy that is starting in the last good version, for the failed one.
     pub(super) fn is_falling_back(&self, offer: &Offer) -> bool {
         offer.fallback.as_ref().is_some_and(|it| it.generation == self.spec.generation && !it.awaits_room)
@@ -86,8 +106,16 @@ impl Lead {
                 if (may_go_on || fallback.awaits_room) && !self.fits_only_as(now, &replica, m, &fallback) {
                     continue;
                 }
-                if !matches!(m.stage, Stage::Closing(_)) {
-                    self.fall_back(now, &replica, &fallback, out);
+                if let Some(offer) = m.offer_of(&replica, &fallback)
+                    && !matches!(m.stage, Stage::Closing(_))
+                {
+                    // If it were forgotten, every offer would journal it again.
+                    if self.rule_against_offer(&offer).is_some() {
+                        continue;
+                    }
+                    let rollback =
+                        Rollback { restored: fallback.generation, newest: fallback.failed_generation };
+                    self.go_back(now, &offer, rollback, Cause::NodeLost, out);
                 }
             }
             self.set_fallback(&replica, None, out);
@@ -181,35 +209,6 @@ impl Lead {
         // Each try of a rejected version is another copy, so no token tells of the loss.
         m.lacks_serving_predecessor()
             || (m.search.last_rejection.is_some() && self.has_owed_autonomous_copy(replica))
-    }
-
-    fn fall_back(
-        &mut self,
-        now: BootTime,
-        replica: &ReplicaId,
-        fallback: &FallbackVersion,
-        out: &mut Vec<LeadOutput>,
-    ) {
-        let Some((m, (mut spec, node_selector))) = self.mandates.get(replica).zip(fallback.contents()) else {
-            return;
-        };
-        spec.set_in_place_parts(m.spec.in_place_parts());
-        let offer = Offer {
-            epoch: m.home,
-            mandate: m.mandate,
-            replica: replica.clone(),
-            spec,
-            node_selector,
-            context: m.context.clone(),
-            rules: m.rules.clone(),
-            permission: (ReplacePolicy::Keep, None),
-            rollback: None,
-            range: None,
-            omitted_parts: None,
-            fallback: None,
-        };
-        let rollback = Rollback { restored: fallback.generation, newest: fallback.failed_generation };
-        self.go_back(now, &offer, rollback, Cause::NodeLost, out);
     }
 
     fn set_fallback(

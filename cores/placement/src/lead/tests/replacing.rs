@@ -1,6 +1,7 @@
 //! Tests of the replacement of copies. The two numbers of an offer are the mandate and the generation; a
 //! number after a node is its free millicores.
 
+use codeco_protocol::api::{API_VERSION, FleetRules};
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::messages::{DrainOutlook, Rejection};
 use codeco_protocol::workload::{ChannelSpec, FallbackVersion};
@@ -195,6 +196,23 @@ fn old_copy_that_has_just_moved_does_not_count_as_lost() {
     harness.receive(HOME, offer.with_fields(fallback));
     assert_eq!(mandate(&harness).spec.generation, 2);
     assert!(mandate(&harness).extensions.get::<FallbackVersion>("").is_some());
+}
+
+#[test]
+fn fallback_that_the_rules_forbid_is_not_journalled_again_with_every_offer() {
+    let (mut harness, token) = serving(autonomous(1));
+    let too_large = WorkloadSpec { resources: size(64_000), ..autonomous(2) };
+    offer_spec(&mut harness, too_large, ReplacePolicy::StopFirst);
+    let rules = "kind: FleetRules\nnamespaces: [{names: [default], clusters: [other]}]";
+    let rules = FleetRules::parse(&format!("apiVersion: {API_VERSION}\n{rules}"));
+    harness.lead.set_fleet_rules(Some(rules.unwrap().into()));
+    renew(&mut harness, N1, draining(N1), vec![brief(token)]);
+    let fallback = Extensions::of(&FallbackVersion::new(2, autonomous(1), &[]).awaiting_room());
+    let offer = harness.offer(1, 2, PartitionPolicy::Autonomous).with_fields(fallback);
+    harness.receive(HOME, offer.clone());
+    let journal = harness.journal.clone();
+    harness.receive(HOME, offer);
+    assert_eq!((mandate(&harness).spec.generation, harness.journal.len()), (2, journal.len()));
 }
 
 #[test]
