@@ -364,7 +364,9 @@ impl Home {
         let generation = report.accepted.0;
         // A lead that has had no offer in its term may be waiting for one.
         let awaits_offer = stretch > 1 && held.offers.offered_to < Some(report.order.0);
-        held.withdrawn_at.take_if(|at| now.since(*at) >= ASK_SOON);
+        // The report that shows a withdrawn permission in use must not also end the doubt about it.
+        let has_just_stopped = report.run == RunPhase::Waiting && held.phase != Some(RunPhase::Waiting);
+        held.withdrawn_at.take_if(|at| now.since(*at) >= ASK_SOON && !has_just_stopped);
         held.note_source(now, report.without_source);
         let is_changing = held.rolling.is_some() || held.withdrawn_at.is_some() || held.follows_source();
         held.in_place.handle_digest(report.order.0, report.in_place_digest);

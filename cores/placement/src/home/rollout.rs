@@ -281,6 +281,14 @@ impl Planner<'_> {
         let is_reachable = home.is_reachable(&held.cluster);
         let is_out_of_reach = !is_reachable || matches!(held.phase, None | Some(RunPhase::Waiting));
         if service.spec.each().is_some() && is_out_of_reach && pick.is_none() {
+            // Its leader has stopped the copy just before the window closed, so the update needs its pick back.
+            let has_begun = held.withdrawn_at.is_some() && is_reachable && held.phase.is_some();
+            if has_begun && clearance == Clearance::Withheld(RolloutWait::Window) && !app.has_waves(service) {
+                self.set_pick(index, held.id, Some(Pick { generation: newest, stop_first: true }));
+                budget.slots.push(Slot::default());
+                budget.unavailable += 1;
+                return;
+            }
             if is_outdated {
                 self.wait(index, if is_reachable { RolloutWait::Node } else { RolloutWait::Cluster });
             }

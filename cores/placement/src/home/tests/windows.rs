@@ -77,3 +77,22 @@ fn closed_window_does_not_keep_a_broken_version_that_holds_up_a_drain() {
     fleet.run(120);
     assert_eq!(fleet.versions(), [1]);
 }
+
+#[test]
+fn update_that_has_begun_as_its_window_closes_keeps_its_share_of_the_budget() {
+    let fenced = |version| manifest(version, "each: cluster, partitionPolicy: fence");
+    let mut fleet = Fleet::running(2, fenced(1));
+    fleet.feed(HomeInput::Wall(WallTime(0)));
+    fleet.mute = vec![0];
+    fleet.apply(fenced(2));
+    fleet.set_label(0, WINDOW_LABEL, "02:00-03:00");
+    fleet.run(2);
+    for _ in 0..3 {
+        fleet.set_phase(0, 1, RunPhase::Waiting);
+        fleet.run(2);
+    }
+    assert_eq!(fleet.versions(), [1, 1]);
+    fleet.mute.clear();
+    fleet.run(5);
+    assert_eq!(fleet.versions(), [2, 2]);
+}
