@@ -212,9 +212,11 @@ impl Lead {
             return self.report_to_home(now, &replica, out);
         }
         let must_leave = self.must_leave_node(&replica);
-        let is_deferred = self.is_version_untried(&offer) || self.would_block_move(now, &offer);
+        let lacks_room = self.would_block_move(now, &offer);
+        let is_deferred = lacks_room || self.is_version_untried(&offer);
         let has_owed_copy = self.has_running_owed_copy(&replica);
         let Some(mandate) = self.mandates.get_mut(&replica) else { return };
+        mandate.reporting.lacks_room_for_update = lacks_room && offer.permission.0 != ReplacePolicy::Keep;
         // The permission is a policy and the token of the copy that it is for. One for an earlier copy does
         // not apply to the current one.
         let current_token = mandate.current_copy().map(|p| p.token);
@@ -310,6 +312,12 @@ impl Lead {
         let without_copy = m.finished_job_report().or_else(|| m.awaited_data_report());
         let without_copy = m.parked_report().or(without_copy);
         let report = match (m.stage, without_copy.or_else(|| m.reporting.last_report.clone())) {
+            // It keeps the version that it has fallen back to, so only another cluster can give it the update.
+            (_, Some(parked_report))
+                if m.is_parked() && m.reporting.lacks_room_for_update && self.tie(m).is_none() =>
+            {
+                HomeReport { leaving: DrainOutlook::MustLeaveCluster, ..parked_report }
+            }
             (_, Some(parked_report)) if m.is_parked() => parked_report,
             // A finished job stays reported as finished, even without a copy.
             (Stage::Idle | Stage::Closing(_), Some(last_report)) if m.has_ended() => last_report,

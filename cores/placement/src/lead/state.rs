@@ -266,6 +266,8 @@ pub(super) struct HomeExchange {
     pub(super) last_report: Option<replace::HomeReport>,
     /// The latest rollback that this lead has followed.
     pub(super) rollback: Option<Rollback>,
+    /// True if the last offer permitted an update, which was not taken because it fits on no node.
+    pub(super) lacks_room_for_update: bool,
     /// True if its reports ask for more spares for its range. It is not journalled, because the scaler repeats its order.
     pub(super) asks_for_spares: bool,
 }

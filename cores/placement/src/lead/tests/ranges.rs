@@ -2,6 +2,7 @@
 
 use codeco_protocol::api::{Autoscale, Each};
 use codeco_protocol::extension::Extensions;
+use codeco_protocol::messages::DrainOutlook;
 use codeco_protocol::scaling::{RangeReport, RangeTerms, Role, Scaling};
 
 use super::steps::{commit, elect, fence, offer_of, stopped};
@@ -263,6 +264,25 @@ fn first_replica_is_parked_last_and_wakes_to_try_a_version_in_its_turn() {
     assert_eq!(site.copies(), []);
     site.offer(0, 2, ReplacePolicy::StopFirst, Some(unproven(Role::First)));
     assert_eq!(site.copies(), [(0, 2)]);
+}
+
+#[test]
+fn parked_replica_that_has_fallen_back_asks_for_a_cluster_with_room_for_its_update() {
+    let mut site = Site::with(&[Role::First]);
+    site.scale(0);
+    let rollback = codeco_protocol::messages::Rollback { restored: 1, newest: 2 };
+    site.harness.lead.mandates.get_mut(&replica()).unwrap().reporting.rollback = Some(rollback);
+    for (permission, expected) in [
+        (ReplacePolicy::StopFirst, DrainOutlook::MustLeaveCluster),
+        (ReplacePolicy::Keep, DrainOutlook::NotDraining),
+    ] {
+        let mut offer = site.harness.offer(1, 2, PartitionPolicy::Fence);
+        let M::Offer { spec, replace, .. } = &mut offer else { unreachable!() };
+        (spec.resources, *replace) = (size(64_000), permission);
+        let sent = site.harness.receive(HOME, offer.with_fields(Extensions::of(&unproven(Role::First))));
+        let reports = |m: &M| matches!(m.plain(), M::Accepted { leaving, .. } if *leaving == expected);
+        assert!(any_sent(&sent, reports) && find_reserve(&sent).is_none(), "{sent:?}");
+    }
 }
 
 #[test]
