@@ -23,6 +23,8 @@ pub(super) struct Delivery {
     /// Number of reports since the last change, or since the home started.
     reports: u8,
     stored: Option<StoredParts>,
+    /// The time of the next regular poll, while the leader lacks the update.
+    poll_at: Option<BootTime>,
 }
 
 /// A leader's report of the parts that it has.
@@ -51,7 +53,15 @@ impl Delivery {
 
     /// A report serves one offer. A leader that has lost the parts ignores that offer, and so gets them with the next.
     pub(super) fn take_stored(&mut self) -> Option<StoredParts> {
+        self.poll_at = None;
         self.stored.take()
+    }
+
+    /// Returns the time of the next poll. Each report puts it off to `next`, unless the leader lacks `wanted`: a job
+    /// that runs often would then never get the update.
+    pub(super) fn poll_time(&mut self, next: BootTime, wanted: Option<InPlaceVersion>) -> BootTime {
+        self.poll_at = (self.reported < wanted).then(|| self.poll_at.map_or(next, |at| at.min(next)));
+        self.poll_at.unwrap_or(next)
     }
 
     /// Notes the version in a leader's report. Returns `true` if the offer should be repeated soon.

@@ -377,7 +377,7 @@ impl Home {
         } else if is_changing || awaits_offer || lacks_update {
             now + ASK_SOON
         } else if is_available(report.run) {
-            next_poll
+            held.in_place.poll_time(next_poll, in_place)
         } else {
             now + Micros(ASK_SOON.0 * stretch).min(ASK_AGAIN)
         };

@@ -81,3 +81,18 @@ fn next_apply_exceeds_a_plausible_in_place_version_that_only_a_leader_knows() {
         assert_eq!(version.map(|it| it.generation), next, "{epoch}, {generation}");
     }
 }
+
+#[test]
+fn frequent_reports_do_not_put_off_the_poll_of_a_leader_that_lacks_an_update() {
+    let mut fixture = Fixture::placed(1);
+    fixture.apply(with_secret(b"a"));
+    let mut offers_in = |seconds| {
+        let offers = (0..seconds).filter(|_| {
+            report(&mut fixture, Extensions::NONE);
+            offer_after(&mut fixture, 1).is_some()
+        });
+        offers.count()
+    };
+    offers_in(5);
+    assert_eq!(offers_in(30), 3);
+}
