@@ -38,7 +38,7 @@ pub(super) struct PlacedRun {
     name_ms: u64,
     final_phases: FinalPhases,
     unready_since: Option<BootTime>,
-    /// False for an adopted copy until it is seen at work. It may have ended at any time since its start.
+    /// False from an adoption or a gap in its node's reports until it is seen at work. It may have ended at any time.
     is_witnessed: bool,
 }
 
@@ -256,7 +256,9 @@ impl Lead {
             if let Some(run) = &mut m.placed.job {
                 let since = run.unready_since.unwrap_or(now);
                 run.unready_since = (m.placed.run != RunPhase::Ready).then_some(since);
-                run.is_witnessed |= m.placed.run == RunPhase::Ready;
+                let node = m.stage.placement().and_then(|copy| self.members.get(&copy.node));
+                let is_reporting = node.is_some_and(|node| !node.lost && node.reported.is_some());
+                run.is_witnessed = is_reporting && (run.is_witnessed || m.placed.run == RunPhase::Ready);
             }
             if m.has_just_finished() {
                 ended.push(replica.clone());

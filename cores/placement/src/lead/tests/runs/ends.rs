@@ -89,6 +89,17 @@ fn adopted_run_that_is_seen_to_outlast_its_next_time_is_not_made_up() {
 }
 
 #[test]
+fn run_that_ends_between_two_terms_of_one_leader_does_not_stand_for_a_later_time() {
+    let (mut harness, copy) = Harness::with_run(HOURLY);
+    harness.feed(LeadInput::StartTerm(harness.lead.term().next_for(LEAD)));
+    harness.set_minute(190);
+    harness.send_report(N2, 800, vec![]);
+    let mut sent = harness.send_report(N1, 1_000, vec![copy.held(RunPhase::Finished)]);
+    sent.extend(harness.feed(LeadInput::Tick));
+    assert!(closes(&sent), "the run of minute 180 is made up: {sent:?}");
+}
+
+#[test]
 fn run_does_not_delay_the_recall_of_an_earlier_assignment() {
     let recall = M::Recall { epoch: EPOCH, mandate: MandateId(0), replica: replica() };
     let recall = recall.with_fields(Extensions::of(&AfterRun { stops_before: 0 }));
