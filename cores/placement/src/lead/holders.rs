@@ -1,8 +1,8 @@
 //! The copies that have each source, so that an exclusive one is never given twice.
 //!
-//! A replica keeps its sources between two of its copies, or a waiting one would take them in every rollout. A copy
-//! that was given up on a silent node holds nothing, as its policy `autonomous` allows; it does again once its node
-//! answers, until it has stopped.
+//! A replica keeps its sources between two of its copies, or a waiting one would take them in every rollout. One that
+//! nodes have only rejected keeps nothing, because it may be retried for ever. A copy that was given up on a silent
+//! node holds nothing, as its policy `autonomous` allows; it does again once its node answers, until it has stopped.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,9 @@ impl Mandate {
     fn held_sources(&self) -> &[BoundSource] {
         let is_holding = match self.stage {
             Stage::Idle => {
+                let was_only_rejected = self.search.last_rejection.is_some() && !self.search.has_served;
                 !(self.search.has_released_sources
+                    || was_only_rejected
                     || self.needs_no_copy()
                     || self.search.cause == Cause::Preempted)
             }

@@ -494,8 +494,9 @@ impl Mandate {
         if self.has_spent_copy() {
             self.placed.channels.clear();
         }
-        // An old copy may serve on while the next version is rejected.
         if is_available(run) {
+            self.search.has_served = true;
+            // An old copy may serve on while the next version is rejected.
             self.search.last_rejection.take_if(|it| it.generation <= self.placed.generation);
         }
         (self.placed.run, self.placed.run_order) = (run, order);

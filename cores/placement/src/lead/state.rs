@@ -194,6 +194,8 @@ pub(super) struct NodeSearch {
     pub(super) source_plan: Option<SourcePlan>,
     /// True if the sources of the last copy are no longer kept for the next one.
     pub(super) has_released_sources: bool,
+    /// True once this leader has seen one of the replica's copies available.
+    pub(super) has_served: bool,
 }
 
 /// The state of replacing one copy by the next.

@@ -37,6 +37,25 @@ fn replica_without_a_node_keeps_its_source_for_five_seconds() {
 }
 
 #[test]
+fn rejected_replica_keeps_its_source_only_if_it_has_served() {
+    for has_served in [true, false] {
+        let mut harness = Harness::with_nodes();
+        plug(&mut harness, &exclusive(Reach::Node), &["A1"], &[]);
+        let mut spec = autonomous(1);
+        spec.extensions.set(&needs()).unwrap();
+        let sent = offer_spec(&mut harness, spec, ReplacePolicy::Keep);
+        let mut token = commit(&mut harness, &sent);
+        if has_served {
+            harness.request_lease(N1, 900, vec![brief(token)]);
+            let sent = harness.send_closed(N1, token, ClosedReason::Stopped);
+            token = commit(&mut harness, &sent);
+        }
+        harness.send_closed(N1, token, ClosedReason::Rejected("no such program".into()));
+        assert_eq!(is_camera_free(&mut harness), !has_served);
+    }
+}
+
+#[test]
 fn copy_without_an_assignment_holds_its_source_while_it_may_run() {
     let (mut harness, copy) = with_reader(&exclusive(Reach::Node), &[]);
     harness.send_recall(1);
