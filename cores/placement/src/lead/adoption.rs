@@ -260,10 +260,11 @@ impl Lead {
             {
                 false
             }
-            // Another copy has served since this one was given up, and has the newer data. A node that was forgotten
-            // owes nothing, so only the tokens show that.
+            // Another copy has served since this one was given up, and has the newer data. A node owes nothing if it
+            // was forgotten, or waited out by a leader that never knew the copy.
             Some(m)
                 if (self.is_owed(node, replica, token)
+                    || self.was_waited_out(node, token)
                     || m.search.last.is_some_and(|last| token < last.token))
                     && self.tied_node(replica).is_some_and(|it| it.id != node) =>
             {

@@ -26,6 +26,23 @@ fn earlier_copy_that_returns_does_not_draw_a_replica_away_from_its_newer_data() 
 }
 
 #[test]
+fn returning_copy_that_only_an_earlier_leader_knew_does_not_draw_a_replica_away_from_its_newer_data() {
+    let spec = WorkloadSpec { partition: PartitionPolicy::Autonomous, ..with_volume(HOST_PATH) };
+    let mut site = Site::starting(spec, |_| {});
+    let first_copy = site.copy;
+    let first_node = site.switch_off(N1);
+    site.elect_another();
+    assert_eq!(site.start_next(), Some(N2));
+    site.step();
+    site.switch_off(N2);
+    site.elect_another();
+    site.nodes.insert(N1, first_node);
+    site.copy = first_copy;
+    site.step();
+    assert_eq!(site.harness.lead.tied_node(&replica()).map(|node| node.id), Some(N2));
+}
+
+#[test]
 fn later_copy_that_never_served_does_not_draw_a_replica_away_from_its_data() {
     let spec = WorkloadSpec { partition: PartitionPolicy::Autonomous, ..with_volume(HOST_PATH) };
     let mut site = Site::starting(spec.clone(), |_| {});
