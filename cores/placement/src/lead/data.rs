@@ -66,6 +66,10 @@ impl ReplicaData {
         Some(Self { node: Some(node), ..Self::default() })
     }
 
+    pub(super) fn has_node(&self) -> bool {
+        self.node.is_some()
+    }
+
     fn placed(&self) -> Option<(&LocalData, &DataNode)> {
         self.local.as_ref().zip(self.node.as_ref())
     }

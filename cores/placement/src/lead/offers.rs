@@ -83,8 +83,7 @@ impl Lead {
         if let Some(handed_back) = self.handed_back.get(&(replica.clone(), epoch.owner))
             && (handed_back.epoch, handed_back.mandate) >= (*epoch, *mandate)
         {
-            self.send(from, self.handed_back_message(replica.clone(), *epoch, *mandate, None), out);
-            return;
+            return self.repeat_hand_back(&offer, out);
         }
         if !is_complete {
             // The home repeats an unanswered offer in full.
@@ -98,7 +97,9 @@ impl Lead {
         match self.mandates.get(replica).map(|held| (held.home, held.mandate)) {
             // An adopter's backup may lack the return, and the replica may run elsewhere by now.
             None if returns().any(|it| it.mandate == *mandate) && !self.reuses_number(&offer) => {
-                self.handle_recall(now, from, (*epoch, *mandate), replica, &Extensions::NONE, out);
+                let (replica, epoch, mandate) = (replica.clone(), *epoch, *mandate);
+                self.record(LeadRecord::HandedBack { replica, epoch, mandate }, out);
+                self.repeat_hand_back(&offer, out);
             }
             // Nodes would refuse the lower tokens. The home repeats its offer under a higher epoch if it prevails.
             None if let Some(later) = returns().find(|it| it.epoch > *epoch) => {

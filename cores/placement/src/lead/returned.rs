@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use codeco_protocol::ids::{MemberId, ReplicaId};
+use codeco_protocol::messages::Refusal;
 use codeco_protocol::run::RunProgress;
 use codeco_protocol::token::MandateId;
 use codeco_protocol::workload::WorkloadSpec;
 
 use super::offers::Offer;
-use super::{HandedBack, Lead, LeadRecord, Mandate};
+use super::{HandedBack, Lead, LeadOutput, LeadRecord, Mandate};
 
 /// The mandates that were handed back with data on a node or with a job's progress, without their workloads.
 pub(super) type Returned = BTreeMap<ReplicaId, Mandate>;
@@ -45,6 +46,18 @@ impl Lead {
     pub(super) fn returns_of(&self, replica: &ReplicaId) -> impl Iterator<Item = &HandedBack> + use<'_> {
         let homes = (replica.clone(), MemberId(0))..=(replica.clone(), MemberId(u128::MAX));
         self.handed_back.range(homes).map(|(_, entry)| entry)
+    }
+
+    /// Answers the offer of an assignment that has been handed back. An adopter assumes that the replica's data is in
+    /// the cluster of its last assignment, and would wait for that cluster for ever unless it declines.
+    pub(super) fn repeat_hand_back(&self, offer: &Offer, out: &mut Vec<LeadOutput>) {
+        let Offer { epoch, mandate, replica, spec, .. } = offer;
+        let went_to_other_home =
+            self.returns_of(replica).any(|it| it.mandate == *mandate && it.epoch.owner != epoch.owner);
+        let has_data_here = self.returned.get(replica).is_some_and(|m| m.data.has_node());
+        let refusal = (went_to_other_home && spec.local_data().is_some() && !has_data_here)
+            .then(|| Refusal::from("it went back to a former home, and left no data here"));
+        self.send(epoch.owner, self.handed_back_message(replica.clone(), *epoch, *mandate, refusal), out);
     }
 
     /// Returns the progress with which a job's mandate was handed back.

@@ -446,6 +446,33 @@ fn replica_that_was_scaled_away_returns_to_its_data() {
 }
 
 #[test]
+fn adopter_that_repeats_a_returned_assignment_is_refused_only_if_no_data_is_here() {
+    for has_served in [true, false] {
+        let mut spec = with_volume(HOST_PATH);
+        spec.partition = PartitionPolicy::Autonomous;
+        let mut site =
+            if has_served { Site::serving(spec.clone()) } else { Site::starting(spec.clone(), |_| {}) };
+        site.harness.send_recall(1);
+        site.close(ClosedReason::Stopped);
+        let adopter = Epoch { number: EPOCH.number + 1, owner: MemberId(8) };
+        let mut offer = site.harness.offer(1, 1, PartitionPolicy::Autonomous);
+        if let M::Offer { epoch, spec: offered, context, .. } = &mut offer {
+            (*epoch, *offered) = (adopter, spec);
+            context.demands.adopt_after = Some(Micros::from_secs(2));
+        }
+        // The first answer may be lost.
+        for _ in 0..2 {
+            let sent = site.harness.receive(adopter.owner, offer.clone());
+            match sent[..] {
+                [(_, M::Returned { .. })] => assert!(has_served),
+                [(_, M::Declined { .. })] => assert!(!has_served),
+                _ => panic!("{sent:?}"),
+            }
+        }
+    }
+}
+
+#[test]
 fn adopter_that_gives_the_cluster_another_index_finds_its_data() {
     let mut per_cluster = with_volume(HOST_PATH);
     per_cluster.settings_mut().each = Some(Each::Cluster);
