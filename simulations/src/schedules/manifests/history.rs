@@ -13,7 +13,7 @@ use crate::engine::invariant::{Invariant, Violation, check};
 use crate::generator::Sight;
 use crate::operations::Environment;
 use crate::oracles::Observation;
-use crate::places::Scene;
+use crate::places::{Scene, mandate_of};
 use crate::schedules::environment::FIRST_HOME;
 use crate::schedules::world::World;
 
@@ -60,7 +60,11 @@ impl World {
             HomeRecord::Mandated { replica, mandate, cluster }
                 if !self.shared.oracles.history.was_placed(replica, *mandate) =>
             {
-                check(!self.history.drained.contains(&(seat, cluster.clone())), Invariant::Drained, || {
+                let index = self.clusters.iter().position(|it| it.name == *cluster);
+                let held = index.and_then(|index| mandate_of(self.lead(index)?, replica));
+                let is_new = held.is_none_or(|held| held.mandate != *mandate);
+                let is_drained = self.history.drained.contains(&(seat, cluster.clone()));
+                check(!(is_new && is_drained), Invariant::Drained, || {
                     format!("{replica} gets a mandate for {cluster}")
                 })?;
             }
