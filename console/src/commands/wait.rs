@@ -1,4 +1,4 @@
-//! `codeco wait`: waits for a condition of an application or a replica, like `kubectl wait`.
+//! `codeco wait`: waits for a condition of applications or replicas, like `kubectl wait`.
 
 use clap::Args;
 use codeco_protocol::api::{AppHealth, AppView, ConditionStatus, JobKind, ReplicaView};
@@ -7,6 +7,7 @@ use codeco_protocol::ids::ServiceName;
 use super::replica::ReplicaArg;
 use super::waiting::{State, Waiter, readiness};
 use super::{AppArg, NamespaceArg};
+use crate::client::Client;
 use crate::failure::Failure;
 use crate::object::{self, Kind};
 use crate::render::numbers::seconds_or_zero;
@@ -15,8 +16,8 @@ use crate::session::Session;
 /// Arguments of `wait`.
 #[derive(Debug, Args)]
 pub(crate) struct WaitForArgs {
-    /// Application or replica: app/NAME or replica/APP/SERVICE-INDEX.
-    #[arg(num_args = 1..=2, required = true, value_name = "KIND/NAME")]
+    /// Applications or replicas: app/NAME or replica/APP/SERVICE-INDEX.
+    #[arg(num_args = 1.., required = true, value_name = "KIND/NAME")]
     object: Vec<String>,
     /// State to wait for: delete, or condition=NAME with Ready, Available, Healthy, Complete, Failed, or a condition that
     /// `codeco describe` lists.
@@ -105,7 +106,23 @@ impl WaitForArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let client = session.client()?;
         let waiter = Waiter::for_seconds(&client, self.timeout);
-        let kind = object::parse(&self.object).ok().and_then(|(kind, name)| name.map(|_| kind));
+        let objects: Vec<Vec<String>> = match &self.object[..] {
+            [kind, names @ ..] if !kind.contains('/') && !names.is_empty() => {
+                names.iter().map(|name| vec![kind.clone(), name.clone()]).collect()
+            }
+            words => words.iter().map(|word| vec![word.clone()]).collect(),
+        };
+        objects.into_iter().try_for_each(|words| self.wait_for(words, &client, &waiter, session))
+    }
+
+    fn wait_for(
+        &self,
+        words: Vec<String>,
+        client: &Client,
+        waiter: &Waiter<'_>,
+        session: &mut Session<'_>,
+    ) -> Result<(), Failure> {
+        let kind = object::parse(&words).ok().and_then(|(kind, name)| name.map(|_| kind));
         if kind == Some(Kind::Node) {
             return Err(Failure::usage("only applications and replicas can be awaited")
                 .next("follow nodes with `codeco get nodes --watch`"));
@@ -116,13 +133,13 @@ impl WaitForArgs {
                     .next("wait for its application: `codeco wait app/NAME`"));
             }
             let (namespace, app, service, index) =
-                ReplicaArg::new(self.object, self.namespace).find(&client)?;
+                ReplicaArg::new(words, self.namespace.clone()).find(client)?;
             waiter.poll_until(session, &namespace, &app, |_, replicas| {
                 state_of_replica(&service, index, replicas)
             })?;
             return Ok(writeln!(session.stdout, "replica/{app}/{service}-{index} condition met")?);
         }
-        let (namespace, name) = AppArg { object: self.object, namespace: self.namespace }.names()?;
+        let (namespace, name) = AppArg { object: words, namespace: self.namespace.clone() }.names()?;
         waiter.poll_until(session, &namespace, &name, |app, replicas| match app {
             Some(app) => self.goal.state_of(app, replicas),
             None if self.goal == Goal::Deleted => State::Done,
