@@ -14,6 +14,8 @@ use crate::terminal::Terminal;
 
 pub(crate) const STORIES: &[Story] = &[
     story!(status_names_the_cause_of_each_failed_start, members: 2),
+    story!(unreachable_cluster_is_neither_forgotten_nor_ruled_out, members: 3),
+    story!(update_that_may_stop_nothing_names_the_missing_resource, members: 2),
     story!(drain_that_times_out_names_its_cause, members: 2),
     story!(drain_expects_the_old_version_to_move_if_the_new_one_fits_nowhere, members: 3),
     story!(all_views_agree_on_every_state_with_and_without_the_hub, members: 7).on_every_change(),
@@ -393,7 +395,8 @@ fn status_names_the_cause_of_each_failed_start() {
         "init/web-0 is crash-looping: init container migrate ended with exit status 4",
     );
     let refusal = stage.run(&["logs", "init"]).failed_with_exit_code(3);
-    assert!(refusal.contains("migrate last logged \"schema locked\""), "{refusal}");
+    assert!(refusal.contains("migrate last logged \"schema locked\" (`-c migrate`"), "{refusal}");
+    assert!(stage.run(&["logs", "init", "-c", "migrate"]).ok().contains("schema locked"));
     let nowhere = scripts("lost", &[("web", SERVES, json!({}))], &json!({"nodeSelector": {"disk": "ssd"}}));
     stage.run_with(&["apply", "-f", "-"], &nowhere.to_string()).ok();
     stage.await_output(&["status"], "lost/web-0 cannot be placed");
@@ -404,6 +407,66 @@ fn status_names_the_cause_of_each_failed_start() {
         let retried = replicas.iter().find(|row| row["app"] == "typo" && row["restarts"].as_u64() > Some(0));
         assert!(retried.is_none_or(|row| row["reason"] != "CrashLoop"), "{retried:?}");
         retried.filter(|row| row["reason"] == "CannotStart").map(drop).ok_or_else(|| format!("{replicas:?}"))
+    });
+}
+
+fn unreachable_cluster_is_neither_forgotten_nor_ruled_out() {
+    let mut stage = Stage::new(2, 1, RuntimeKind::Process);
+    stage.clusters_ready();
+    stage.apply_and_wait(&scripts("shop", &[("web", SERVES, json!({}))], &json!({"each": "cluster"})));
+    let await_state = |stage: &Stage, name: &str, state| {
+        stage.await_output(&["get", "apps", name, "--state", state, "-o", "name"], name);
+        until("status agrees", || {
+            let status: Value = serde_json::from_str(&stage.run(&["status", "-o", "json"]).ok()).unwrap();
+            expect("status", &status["counts"]["appsUnknown"].as_u64(), &Some(u64::from(state != "Healthy")))
+        });
+    };
+    stage.fleet.kill_agent(1);
+    await_state(&stage, "shop", "ClusterUnreachable");
+    stage.run(&["drain", "cluster/edge-2", "--no-wait"]).ok();
+    await_state(&stage, "shop", "Healthy");
+    stage.run(&["uncordon", "cluster/edge-2"]).ok();
+    await_state(&stage, "shop", "ClusterUnreachable");
+    stage.run(&["rollout", "status", "app/shop", "--timeout", "1s"]).failed_with_exit_code(7);
+
+    // A restarted hub does not know the labels of a cluster without a leader.
+    stage.fleet.kill_hub();
+    stage.fleet.start_hub().unwrap();
+    stage.fleet.wait_hub().unwrap();
+    await_state(&stage, "shop", "ClusterUnreachable");
+    for (name, node) in [("waits", "edge-2/node-1"), ("misspelt", "edge-1/ndoe-1")] {
+        stage.run_with(&["apply", "-f", "-"], &app(name, SERVES, node, &json!({})).to_string()).ok();
+    }
+    let anywhere = json!({"nodeSelector": {"disk": "ssd"}});
+    let anywhere = scripts("anywhere", &[("web", SERVES, json!({}))], &anywhere);
+    stage.run_with(&["apply", "-f", "-"], &anywhere.to_string()).ok();
+    for name in ["waits", "anywhere"] {
+        let expected = format!("{name}/web-0 cannot be placed: cluster edge-2 has no reachable leader");
+        stage.await_output(&["status"], &expected);
+    }
+    await_state(&stage, "misspelt", "NoMatchingNode");
+
+    stage.fleet.start_agent(1).unwrap();
+    stage.run(&["wait", "app/shop", "app/waits", "--for=condition=Ready"]).ok();
+    stage.await_output(&["status"], "anywhere/web-0 cannot be placed, because no node matches");
+    until("both clusters run the replica again", || {
+        let shop: Value = serde_json::from_str(&stage.run(&["get", "app/shop", "-o", "json"]).ok()).unwrap();
+        expect("get", &(&shop["replicasReady"], label(&shop["health"])), &(&json!(2), "Healthy"))
+    });
+}
+
+fn update_that_may_stop_nothing_names_the_missing_resource() {
+    let stage = Stage::new(1, 1, RuntimeKind::Process);
+    let placement = json!({"disruptionBudget": {"maxUnavailable": 0}});
+    let mut shop = scripts("shop", &[("web", SERVES, json!({}))], &placement);
+    stage.apply_and_wait(&shop);
+    shop["spec"]["codecoapp-msspec"][0]["podspec"]["containers"][0]["resources"] =
+        json!({"requests": {"cpu": "900"}});
+    stage.run_with(&["apply", "-f", "-"], &shop.to_string()).ok();
+    until("status names the resource", || {
+        let status = stage.run(&["status"]).stdout;
+        let problem = status.lines().find(|line| line.contains("shop/web-0 cannot be replaced"));
+        if problem.is_some_and(|line| line.contains("cpu")) { Ok(()) } else { Err(status) }
     });
 }
 

@@ -285,7 +285,10 @@ impl AgentInspector {
             if let Ok(log) = self.workloads.runtime.logs(replica, &init.name, INIT_QUOTE_BYTES).await {
                 let log = String::from_utf8_lossy(&log);
                 let line = log.lines().map(str::trim).rfind(|line| !line.is_empty())?;
-                return Some(format!("; its init container {} last logged {line:?}", init.name));
+                let name = &init.name;
+                return Some(format!(
+                    "; its init container {name} last logged {line:?} (`-c {name}` shows more)"
+                ));
             }
         }
         None

@@ -1,9 +1,12 @@
-//! The fact by which a node reports Services that its replicas fail to reach. A healthy node publishes none.
+//! The fact by which a node reports Services that its replicas fail to reach, and node ports that it cannot open. A
+//! healthy node publishes none.
 
 use crate::extension::{Content, numbers};
 
 /// The condition of an application that is `False` while calls to one of its Services fail.
 pub const SERVICES_REACHABLE: &str = "ServicesReachable";
+/// The condition of an application that is `False` while a node cannot open one of its node ports.
+pub const PORTS_OPEN: &str = "PortsOpen";
 
 /// The Services that a node cannot reach.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -11,10 +14,13 @@ pub struct UnreachableFact {
     /// The first failure of each application.
     #[prost(message, repeated, tag = "1")]
     pub entries: Vec<Unreachable>,
+    /// The first closed node port of each application. Its `address` is `PORT/PROTOCOL`.
+    #[prost(message, repeated, tag = "2")]
+    pub closed_ports: Vec<Unreachable>,
 }
 
 impl UnreachableFact {
-    /// Maximum number of entries.
+    /// Maximum number of entries in each list.
     pub const ENTRIES_MAX: usize = 16;
 }
 

@@ -260,8 +260,14 @@ fn every_node_answers_and_each_closed_port_has_its_reason() {
         "node-2 cannot open its port 30080/TCP: another program",
         1,
     );
+    stage.await_output(&["status"], "30080/TCP is closed on edge-1/node-2: another program");
+    assert_eq!(stage.run(&["get", "apps", "--state", "PortNotOpened", "-o", "name"]).ok(), "app/shop\n");
     drop(other_program);
     await_version(&nodes, "one");
+    until("the problem has ended", || {
+        let status = stage.run(&["status"]).stdout;
+        if status.contains("is closed on") { Err(status) } else { Ok(()) }
+    });
     assert!(nodes.iter().all(|node| echo(*node) == "one hello"));
 
     let api = Api::new(&stage.fleet.access().unwrap(), Vec::new()).unwrap();
@@ -287,6 +293,7 @@ fn every_node_answers_and_each_closed_port_has_its_reason() {
         stage.await_output(&["describe", "app/second"], reason);
         stage.event("edge-1/node-1", "PortNotOpened", reason, 1);
     }
+    stage.await_output(&["status"], "app second has a node port that clients cannot reach");
     assert!(TcpStream::connect((nodes[0], 22_022)).is_err());
     assert!(nodes.iter().all(|node| request(*node, NODE_PORT).unwrap() == "one"));
     stage.run(&["delete", "app/shop", "--wait"]).ok();

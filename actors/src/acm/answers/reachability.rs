@@ -1,21 +1,24 @@
-//! Shows in an application's status the Services that its replicas fail to reach.
+//! Shows in an application's status the Services that its replicas fail to reach, and its closed node ports.
 
 use std::collections::BTreeMap;
 
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::peers::SharedState;
 use codeco_membership::Liveness;
-use codeco_placement::home::App;
-use codeco_protocol::api::{AppPhase, AppView, Condition, ConditionStatus};
+use codeco_placement::home::{App, ServiceSpec};
+use codeco_protocol::api::{AppPhase, AppView, Condition, ConditionStatus, StatusReason};
 use codeco_protocol::ids::{AppUid, Identity};
-use codeco_protocol::services::{SERVICES_REACHABLE, Unreachable};
+use codeco_protocol::services::{PORTS_OPEN, SERVICES_REACHABLE, Unreachable};
 use codeco_protocol::units::WallTime;
 
 use crate::acm::changes::AppKey;
 
 /// The failures that live nodes report.
 #[derive(Default, PartialEq)]
-pub(super) struct Reachability(Vec<Report>);
+pub(super) struct Reachability {
+    failed_calls: Vec<Report>,
+    closed_ports: Vec<Report>,
+}
 
 #[derive(PartialEq)]
 struct Report {
@@ -31,40 +34,58 @@ impl Reachability {
             let all = views.iter().chain(&own);
             all.filter_map(|view| Some((view.unreachable_services()?, view.identity.clone()))).collect()
         });
-        let mut reports = Vec::new();
+        let mut reports = Self::default();
         for (fact, node) in facts {
             if node == shared_state.own || shared_state.liveness(node.id) == Some(Liveness::Alive) {
                 let node_name = shared_state.name_of(node.id);
                 let report = |failure| Report { node: node.clone(), node_name: node_name.clone(), failure };
-                reports.extend(fact.entries.into_iter().map(report));
+                reports.failed_calls.extend(fact.entries.into_iter().map(report));
+                reports.closed_ports.extend(fact.closed_ports.into_iter().map(report));
             }
         }
-        Self(reports)
+        reports
     }
 
-    /// Marks an application as degraded if a node of one of its clusters reports a failure.
+    fn all(&self) -> impl Iterator<Item = &Report> {
+        self.failed_calls.iter().chain(&self.closed_ports)
+    }
+
+    /// Adds the failures that nodes of an application's clusters report. A failed call marks it as degraded, but a
+    /// closed port does not, because other nodes may serve it.
     pub(super) fn apply_to(&self, app: &mut AppView) {
         let concerns_app = |Report { node, failure, .. }: &&Report| {
             failure.namespace == app.namespace.as_str()
                 && failure.app == app.name.as_str()
                 && node.cluster().is_some_and(|cluster| app.clusters.contains(cluster))
         };
-        let Some(Report { node_name, failure, .. }) = self.0.iter().find(concerns_app) else { return };
-        app.conditions.push(Condition {
-            kind: SERVICES_REACHABLE.into(),
+        let condition = |kind: &str, reason: StatusReason, failure: &Unreachable, what: String| Condition {
+            kind: kind.into(),
             status: ConditionStatus::False,
-            reason: "ServiceUnreachable".into(),
-            message: format!("{} is unreachable from {node_name}: {}", failure.address, failure.cause),
+            reason: reason.to_string(),
+            message: format!("{} {what}: {}", failure.address, failure.cause),
             last_transition_time: WallTime(failure.since).max(app.created_at),
-        });
-        if app.phase == AppPhase::Running {
-            app.phase = AppPhase::Degraded;
+        };
+        if let Some(Report { node_name, failure, .. }) = self.failed_calls.iter().find(concerns_app) {
+            let what = format!("is unreachable from {node_name}");
+            app.conditions.push(condition(
+                SERVICES_REACHABLE,
+                StatusReason::ServiceUnreachable,
+                failure,
+                what,
+            ));
+            if app.phase == AppPhase::Running {
+                app.phase = AppPhase::Degraded;
+            }
+        }
+        if let Some(Report { node_name, failure, .. }) = self.closed_ports.iter().find(concerns_app) {
+            let what = format!("is closed on {node_name}");
+            app.conditions.push(condition(PORTS_OPEN, StatusReason::PortNotOpened, failure, what));
         }
     }
 }
 
-/// The applications of the change log that make calls. A failing call changes no replica, so only the nodes'
-/// reports tell that such an application must be assessed again.
+/// The applications of the change log that make calls or have node ports. Their failures change no replica, so only
+/// the nodes' reports tell that such an application must be assessed again.
 #[derive(Default)]
 pub(super) struct CallingApps {
     apps: BTreeMap<AppKey, AppUid>,
@@ -75,7 +96,8 @@ impl CallingApps {
     /// Adds the failures to an application's view, and follows it from now on.
     pub(super) fn enter(&mut self, shared_state: &SharedState, key: &AppKey, app: &App, view: &mut AppView) {
         let is_open = app.spec.services.first().is_some_and(|service| service.spec.catalog().is_open);
-        if !is_open && app.spec.context.channels.is_empty() {
+        let has_ports = |service: &ServiceSpec| !service.spec.exposed_ports(&service.name).is_empty();
+        if !is_open && app.spec.context.channels.is_empty() && !app.spec.services.iter().any(has_ports) {
             return self.forget(key);
         }
         if self.apps.is_empty() {
@@ -102,6 +124,6 @@ impl CallingApps {
             self.apps
                 .get(&AppKey { namespace: failure.namespace.parse().ok()?, name: failure.app.parse().ok()? })
         };
-        before.0.iter().chain(&self.known.0).filter_map(app_of).copied().collect()
+        before.all().chain(self.known.all()).filter_map(app_of).copied().collect()
     }
 }

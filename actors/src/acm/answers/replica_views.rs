@@ -61,6 +61,11 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
         }
         let progress = snapshot.changes.iter().find(|(name, _)| name == service);
         let rollout_wait = progress.and_then(|(_, progress)| progress.waits.get(index));
+        // A home that may not stop the copy asks for no bids, so only the leader knows what is lacking.
+        let leader_knows_more = rollout_wait == Some(&RolloutWait::Room)
+            && replica.waiting.is_none()
+            && replica.mandate.as_ref().is_some_and(|held| !held.recalling && held.waits_for.is_some());
+        let rollout_wait = if leader_knows_more { None } else { rollout_wait };
         if let Some(reason) = rollout_wait {
             let cause = replica.waiting.as_ref().filter(|_| *reason == RolloutWait::Room);
             let cause = cause.map_or_default(|it| format!(" ({})", it.message));
@@ -118,11 +123,10 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
     rows
 }
 
-/// Keeps the blame from a replica's selectors while a cluster of its application cannot bid. The home does not even
-/// list a cluster whose leader has stepped down.
-fn mark_unasked_cluster(unreachable: &BTreeSet<ClusterName>, row: &mut ReplicaView) {
-    if let Some(cluster) = unreachable.first()
-        && row.reason == Some(StatusReason::NoMatchingNode)
+/// Keeps the blame from a replica's selectors while a cluster that they might match cannot bid.
+fn mark_unasked_cluster(unasked: Option<&ClusterName>, row: &mut ReplicaView) {
+    if let Some(cluster) = unasked
+        && matches!(row.reason, Some(StatusReason::NoMatchingNode | StatusReason::Unschedulable))
     {
         row.reason = Some(StatusReason::Unschedulable);
         row.message = join(&format!("cluster {cluster} has no reachable leader"), &row.message);
@@ -322,7 +326,7 @@ fn main_row(
         let waiting = replica.waiting.as_ref();
         row.reason = Some(waiting.map_or(StatusReason::Scheduling, |it| it.reason));
         row.message = waiting.map_or("choosing a cluster", |it| &it.message).to_owned();
-        mark_unasked_cluster(&snapshot.unreachable, &mut row);
+        mark_unasked_cluster(snapshot.unasked.get(service), &mut row);
         return row;
     };
     row.mandate = Some(mandate.id.0);
@@ -540,13 +544,13 @@ mod tests {
 
     #[test]
     fn selectors_are_blamed_only_while_every_cluster_of_the_app_can_bid() {
-        let cut_off = BTreeSet::from(["cut-off".parse().unwrap()]);
-        for (unreachable, reason) in
-            [(cut_off, StatusReason::Unschedulable), (BTreeSet::new(), StatusReason::NoMatchingNode)]
+        let cut_off = "cut-off".parse().ok();
+        for (unasked, reason) in
+            [(cut_off, StatusReason::Unschedulable), (None, StatusReason::NoMatchingNode)]
         {
             let mut row =
                 ReplicaView { reason: Some(StatusReason::NoMatchingNode), ..row_in(ReplicaPhase::Pending) };
-            mark_unasked_cluster(&unreachable, &mut row);
+            mark_unasked_cluster(unasked.as_ref(), &mut row);
             assert_eq!(row.reason, Some(reason));
         }
     }

@@ -32,6 +32,8 @@ pub(super) struct AppSnapshot {
     pub(super) without_source: BTreeMap<(ServiceName, u32), String>,
     /// Those of its clusters whose leaders the home cannot reach, so that their last reports may be outdated.
     pub(super) unreachable: BTreeSet<ClusterName>,
+    /// For each service whose selectors seem to match nothing, a cluster that might match but could not bid.
+    pub(super) unasked: BTreeMap<ServiceName, ClusterName>,
     /// Name of its home, if that is another member.
     pub(super) home: Option<String>,
     pub(super) origin: Origin,
@@ -46,6 +48,7 @@ impl AppSnapshot {
             changes: Vec::new(),
             without_source: BTreeMap::new(),
             unreachable: BTreeSet::new(),
+            unasked: BTreeMap::new(),
             home: Some(home),
             origin,
         }
@@ -81,12 +84,14 @@ pub(super) fn snapshot_of(home: &Home, uid: AppUid, app: &App) -> AppSnapshot {
     let without_source = lacks.map(|(key, reason)| (key.clone(), reason)).collect();
     let clusters = app.replicas.values().filter_map(|replica| Some(&replica.mandate.as_ref()?.cluster));
     let unreachable = clusters.filter(|cluster| !home.is_reachable(cluster)).cloned().collect();
+    let unasked = |service: &ServiceSpec| Some((service.name.clone(), home.unasked_cluster(app, service)?));
     AppSnapshot {
         uid,
         app: app.clone(),
         changes,
         without_source,
         unreachable,
+        unasked: app.spec.services.iter().filter_map(unasked).collect(),
         home: None,
         origin: Origin::OwnHome,
     }

@@ -137,6 +137,9 @@ fn step(reason: StatusReason) -> &'static str {
             "the previous version is running again; read in the app's logs and events why the new replicas did not stay ready, and \
              apply a fixed version"
         }
+        R::PortNotOpened => {
+            "choose another `nodePort` in its manifest, or free this one on the node; it then opens automatically"
+        }
         R::ScalingImpaired => "fix the autoscaler's signal, or add capacity for its replicas",
         R::Unschedulable
         | R::Scheduling

@@ -85,7 +85,7 @@ fn cause_of(reason: StatusReason) -> Option<AttentionCause> {
         R::RolledBack => AttentionCause::RolledBack,
         R::WaitingForData => AttentionCause::AppsAwaitData,
         R::ScalingImpaired => AttentionCause::ScalingImpaired,
-        R::ServiceUnreachable => AttentionCause::ServicesUnreachable,
+        R::ServiceUnreachable | R::PortNotOpened => AttentionCause::ServicesUnreachable,
         R::ServiceNameTaken
         | R::SourceUnavailable
         | R::InsufficientCapacity

@@ -13,7 +13,7 @@ use codeco_protocol::api::{
     RolledBack, RolloutPhase, SCALING_ACTIVE, SOURCES_AVAILABLE, StatusReason,
 };
 use codeco_protocol::ids::{ClusterName, ServiceName};
-use codeco_protocol::services::SERVICES_REACHABLE;
+use codeco_protocol::services::{PORTS_OPEN, SERVICES_REACHABLE};
 use codeco_protocol::units::{Micros, WallTime};
 
 use super::lineage::Lineage;
@@ -332,6 +332,8 @@ impl<'a> Assessment<'a> {
                 None
             } else if lacks_replicas && seen.insert((&row.service, row.index)) {
                 self.diagnose(row)
+            } else if self.awaits_its_cluster(row) && seen.insert((&row.service, row.index)) {
+                Some(StatusReason::ClusterUnreachable)
             } else if is_rolling && self.is_unready_new_copy(row) {
                 // Its home may have died before it noticed the stall.
                 failure_of(row)
@@ -369,6 +371,15 @@ impl<'a> Assessment<'a> {
 
     fn hearing_of(&self, row: &ReplicaView) -> Hearing {
         row.cluster.as_ref().map_or(Hearing::Led, self.circumstances.hearing)
+    }
+
+    /// Returns `true` for a replica with `each` whose drain has ended while its cluster is unreachable. The home wants it
+    /// again only when the cluster is back, so the counts lack it.
+    fn awaits_its_cluster(&self, row: &ReplicaView) -> bool {
+        self.circumstances.lineage.displaced.contains(&(row.service.clone(), row.index))
+            && (self.hearing_of(row) == Hearing::Silent
+                || row.reason == Some(StatusReason::ClusterUnreachable))
+            && !(self.circumstances.is_draining)(row)
     }
 
     /// Returns `true` for a `fence` copy that no leader can permit to run.
@@ -516,6 +527,7 @@ impl<'a> Assessment<'a> {
         }
         for (kind, reason) in [
             (SERVICES_REACHABLE, StatusReason::ServiceUnreachable),
+            (PORTS_OPEN, StatusReason::PortNotOpened),
             (SCALING_ACTIVE, StatusReason::ScalingImpaired),
         ] {
             if let Some(failing) = condition(view, kind, ConditionStatus::False) {

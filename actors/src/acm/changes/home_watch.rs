@@ -56,6 +56,8 @@ impl HomeWatch {
         if has_changed {
             *drained = home.drained().cloned().collect();
             news.drained = Some(drained.clone());
+            // The end of an unreachable cluster's drain changes no replica, but their health.
+            news.changed.extend(apps.keys());
         }
         for uid in touched.unwrap_or_else(all) {
             let Some(app) = home.app(uid).filter(|app| !app.retired) else {

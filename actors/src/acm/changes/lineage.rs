@@ -32,6 +32,8 @@ pub(in crate::acm) struct Lineage {
     pub(super) blocked: BTreeSet<(ServiceName, u32)>,
     /// Those of them whose next copy fits on no node.
     pub(super) unplaceable: BTreeSet<(ServiceName, u32)>,
+    /// The replicas with `each` that are being taken from their places outside a rollout, as in a drain.
+    pub(super) displaced: BTreeSet<(ServiceName, u32)>,
 }
 
 impl Lineage {
@@ -72,6 +74,11 @@ impl Lineage {
             blocked.extend(waiting(RolloutWait::Room).chain(waiting(RolloutWait::Data)));
             blocked.extend(app.stalled(service).map(|index| (service.clone(), index)));
         }
+        let displaced = app.replicas.iter().filter(|((name, _), replica)| {
+            replica.mandate.is_some()
+                && replica.is_displaced()
+                && services().any(|service| service.name == *name && service.spec.each().is_some())
+        });
         Self {
             keeps_workloads,
             restored: if keeps_workloads { None } else { repeated.or_else(|| earlier.find(is_restored)) },
@@ -85,6 +92,7 @@ impl Lineage {
             }),
             blocked,
             unplaceable,
+            displaced: displaced.map(|(key, _)| key.clone()).collect(),
         }
     }
 

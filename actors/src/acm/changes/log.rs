@@ -150,12 +150,11 @@ impl ChangeLog {
 
     /// Returns `true` if a copy's node or cluster is being drained.
     pub(in crate::acm) fn is_draining(&self, row: &ReplicaView) -> bool {
-        let Some((cluster, name)) = row.cluster.clone().zip(row.node.clone()) else { return false };
-        self.clusters.get(&cluster).is_some_and(|state| state.drained_since.is_some())
-            || self
-                .nodes
-                .get(&NodeKey { cluster, name })
-                .is_some_and(|state| state.upkeep == Upkeep::Draining)
+        let Some(cluster) = &row.cluster else { return false };
+        let node =
+            row.node.clone().and_then(|name| self.nodes.get(&NodeKey { cluster: cluster.clone(), name }));
+        self.clusters.get(cluster).is_some_and(|state| state.drained_since.is_some())
+            || node.is_some_and(|state| state.upkeep == Upkeep::Draining)
     }
 
     fn advance(&mut self) {

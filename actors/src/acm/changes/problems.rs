@@ -271,6 +271,7 @@ pub(super) fn other_home(key: &AppKey, cluster: &ClusterName, home: Option<&str>
 pub(super) fn of_app(key: &AppKey, reason: StatusReason, detail: &str) -> Problem {
     let predicate = match reason {
         StatusReason::ServiceUnreachable => "cannot reach a Service that it calls",
+        StatusReason::PortNotOpened => "has a node port that clients cannot reach",
         StatusReason::ScalingImpaired => "cannot be autoscaled",
         StatusReason::RolledBack => "was rolled back automatically, because its new version failed",
         _ => "lacks sources",

@@ -1,5 +1,6 @@
-//! Publishes the addresses whose calls fail on this node, so that the application's status shows them. Only real
-//! calls count: probing every Service would cost traffic while the fleet is idle.
+//! Publishes the addresses whose calls fail on this node and the node ports that it cannot open, so that the
+//! application's status shows them. Only real calls count: probing every Service would cost traffic while the fleet is
+//! idle.
 //!
 //! Calls between pods of one cluster bypass the agents and are not seen. A private cluster reports no calls.
 
@@ -39,15 +40,25 @@ pub struct Health {
     failures: Mutex<BTreeMap<(ServiceKey, String), Failure>>,
     /// The Services that this node cannot offer at all, so that it sees no call to them.
     unavailable: Mutex<Vec<Unreachable>>,
+    closed_ports: Mutex<Vec<Unreachable>>,
     changed: Notify,
 }
 
 impl Health {
     /// Replaces the Services that this node cannot offer to its replicas.
     pub fn set_unavailable(&self, services: Vec<Unreachable>) {
-        let mut known = self.unavailable.lock();
-        if *known != services {
-            *known = services;
+        self.replace(&self.unavailable, services);
+    }
+
+    /// Replaces the node ports that this node cannot open.
+    pub fn set_closed_ports(&self, ports: Vec<Unreachable>) {
+        self.replace(&self.closed_ports, ports);
+    }
+
+    fn replace(&self, known: &Mutex<Vec<Unreachable>>, current: Vec<Unreachable>) {
+        let mut known = known.lock();
+        if *known != current {
+            *known = current;
             self.changed.notify_one();
         }
     }
@@ -94,11 +105,9 @@ impl Health {
                 }
                 !failures.is_empty()
             };
-            entries.sort();
-            entries.dedup_by(|next, first| next.namespace == first.namespace && next.app == first.app);
-            entries.truncate(UnreachableFact::ENTRIES_MAX);
-            let fact =
-                (!entries.is_empty()).then(|| Fact::Extensions(Extensions::of(&UnreachableFact { entries })));
+            let closed_ports = first_of_each_app(self.closed_ports.lock().clone());
+            let fact = UnreachableFact { entries: first_of_each_app(entries), closed_ports };
+            let fact = (fact != UnreachableFact::default()).then(|| Fact::Extensions(Extensions::of(&fact)));
             shared_state.replace_fact(&FactKey::Unreachable, fact);
             if has_failures {
                 tokio::time::sleep(PUBLISH_INTERVAL).await;
@@ -107,4 +116,11 @@ impl Health {
             }
         }
     }
+}
+
+fn first_of_each_app(mut entries: Vec<Unreachable>) -> Vec<Unreachable> {
+    entries.sort();
+    entries.dedup_by(|next, first| next.namespace == first.namespace && next.app == first.app);
+    entries.truncate(UnreachableFact::ENTRIES_MAX);
+    entries
 }

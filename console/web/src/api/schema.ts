@@ -274,6 +274,10 @@ export type StatusReason =
    */
   | "RolledBack"
   /**
+   * A node cannot open a node port of the application.
+   */
+  | "PortNotOpened"
+  /**
    * A service cannot be autoscaled.
    */
   | "ScalingImpaired"
@@ -1189,7 +1193,7 @@ export type AttentionCause =
    */
   | "ScalingImpaired"
   /**
-   * Replicas fail to reach Services.
+   * Replicas fail to reach Services, or nodes cannot open their node ports.
    */
   | "ServicesUnreachable"
   /**

@@ -45,6 +45,12 @@ impl HomeReplica {
         let newest = service.spec.generation;
         matches!(self.absence, Some(Absence::Idle { deselected_by, .. }) if deselected_by == Some(newest))
     }
+
+    /// Returns `true` if its place has lost this replica outside a rollout, as in a drain, and may get it back.
+    #[must_use]
+    pub fn is_displaced(&self) -> bool {
+        matches!(self.absence, Some(Absence::Idle { deselected_by: None, .. }))
+    }
 }
 
 impl Home {

@@ -1,10 +1,11 @@
 //! The reason why a replica has no cluster.
 
 use codeco_protocol::api::StatusReason;
-use codeco_protocol::ids::ServiceName;
+use codeco_protocol::demands::CLUSTER_LABEL;
+use codeco_protocol::ids::{ClusterName, ServiceName};
 use codeco_protocol::messages::{FilterReason, LastRejection, Refusal, WaitsFor};
 
-use super::{App, HomeReplica};
+use super::{App, Home, HomeReplica, ServiceSpec};
 use crate::ranking::feasibility::main_obstacle;
 
 /// The reason why a replica is not placed.
@@ -51,6 +52,30 @@ impl App {
         let held = self.replicas.get(key)?.mandate.as_ref()?;
         let is_forbidden = held.rolling.is_some() && self.service(&key.0)?.max_unavailable == 0;
         held.waits_for.as_ref().filter(|wait| wait.must_stop_first && is_forbidden)
+    }
+}
+
+impl Home {
+    /// Returns a cluster that might take a service but could not bid, if its selectors seem to be what keeps it waiting.
+    /// A cluster without a leader is not even listed, and only its name is known.
+    #[must_use]
+    pub fn unasked_cluster(&self, app: &App, service: &ServiceSpec) -> Option<ClusterName> {
+        let waiting = app.entries(&service.name).find_map(|(_, entry)| entry.waiting.as_ref())?;
+        let blames_selectors = match waiting.reason {
+            StatusReason::NoMatchingNode => true,
+            StatusReason::Unschedulable => !self.clusters.values().any(|facts| facts.suits(service)),
+            _ => false,
+        };
+        if !blames_selectors {
+            return None;
+        }
+        let named = service.cluster_selector.iter().find(|(key, _)| key == CLUSTER_LABEL);
+        let is_unasked = |cluster: &&ClusterName| match self.clusters.get(*cluster) {
+            Some(facts) => !facts.reachable && facts.suits(service),
+            None => named.is_none_or(|(_, name)| name == cluster.as_str()),
+        };
+        let assigned = app.replicas.values().filter_map(|entry| Some(&entry.mandate.as_ref()?.cluster));
+        assigned.chain(&self.founded).find(is_unasked).cloned()
     }
 }
 

@@ -263,11 +263,14 @@ impl Lead {
     /// Returns the reason why the next copy has no node.
     fn lack_of_room(&self, now: BootTime, replica: &ReplicaId, p: Placement) -> WaitReason {
         let tied_to = self.tied_node(replica).filter(|node| node.id == p.node);
-        let at_data = tied_to.and_then(|node| {
-            let obstacle = self.obstacle_in_place(now, replica, p)?.to_string();
-            Some(WaitReason::NoRoomAtData { node: node.name.clone(), obstacle })
-        });
-        at_data.unwrap_or(WaitReason::NoRoomForSuccessor)
+        if tied_to.is_none() && self.must_leave_node(replica) {
+            return WaitReason::NoRoomForSuccessor;
+        }
+        match (tied_to, self.obstacle_in_place(now, replica, p).map(|it| it.to_string())) {
+            (Some(node), Some(obstacle)) => WaitReason::NoRoomAtData { node: node.name.clone(), obstacle },
+            (None, Some(obstacle)) => WaitReason::NoRoomForUpdate { obstacle },
+            (_, None) => WaitReason::NoRoomForSuccessor,
+        }
     }
 
     /// Counts the copies of the replica's service that are being moved by overlap. A move that has taken too long may

@@ -56,7 +56,7 @@ impl Lead {
             self.returns_of(replica).any(|it| it.mandate == *mandate && it.epoch.owner != epoch.owner);
         let has_data_here = self.returned.get(replica).is_some_and(|m| m.data.has_node());
         let refusal = (went_to_other_home && spec.local_data().is_some() && !has_data_here)
-            .then(|| Refusal::from("it went back to a former home, and left no data here"));
+            .then(|| Refusal::from("it has none of this replica's data"));
         self.send(epoch.owner, self.handed_back_message(replica.clone(), *epoch, *mandate, refusal), out);
     }
 

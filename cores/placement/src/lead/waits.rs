@@ -35,6 +35,8 @@ pub(super) enum WaitReason {
     OtherCopyEnds,
     /// No node of the cluster can take the next copy.
     NoRoomForSuccessor,
+    /// No node of the cluster can take the new version. `obstacle` is the filter reason of the copy's own node.
+    NoRoomForUpdate { obstacle: String },
     /// The only node that may run the next copy cannot take it, for the filter reason in `obstacle`.
     NoRoomAtData { node: NodeName, obstacle: String },
     /// Stopping this victim of a preemption is useless until the others may stop.
@@ -59,6 +61,12 @@ impl fmt::Display for WaitReason {
             Self::OtherCopyMoves => "another copy of the service is being moved",
             Self::OtherCopyEnds => "the old copy of another replica is stopping",
             Self::NoRoomForSuccessor => "no node of its cluster can take the next copy",
+            Self::NoRoomForUpdate { obstacle } => {
+                return write!(
+                    f,
+                    "no node of its cluster can run the new version (its own node: {obstacle})"
+                );
+            }
             Self::NoRoomAtData { node, obstacle } => {
                 return write!(f, "its data is on node {node}, which cannot take the next copy: {obstacle}");
             }

@@ -245,7 +245,7 @@ pub enum AttentionCause {
     AppsAwaitData,
     /// Scaled services cannot follow their load.
     ScalingImpaired,
-    /// Replicas fail to reach Services.
+    /// Replicas fail to reach Services, or nodes cannot open their node ports.
     ServicesUnreachable,
     /// Residency forbids channels. Only `codeco status` adds this cause, from the list of channels.
     ChannelsForbidden,

@@ -99,6 +99,8 @@ pub enum StatusReason {
     TwoHomes,
     /// A failed version was rolled back automatically.
     RolledBack,
+    /// A node cannot open a node port of the application.
+    PortNotOpened,
     /// A service cannot be autoscaled.
     ScalingImpaired,
     /// A cluster or node is being chosen. This is no problem.
@@ -145,6 +147,7 @@ impl StatusReason {
             }
             Self::DrainBlocked | Self::ReplacementBlocked | Self::TwoHomes => Some(AppHealth::Changing),
             Self::RolledBack
+            | Self::PortNotOpened
             | Self::ScalingImpaired
             | Self::Scheduling
             | Self::WaitingForWave

@@ -95,7 +95,11 @@ fn replacement_in_progress_ignores_a_newer_spec_without_permission() {
 #[test]
 fn lead_tells_the_home_what_a_replacement_waits_for() {
     for (cpu, permission, expected) in [
-        (5_000, ReplacePolicy::StopFirst, "no node of its cluster can take the next copy"),
+        (
+            5_000,
+            ReplacePolicy::StopFirst,
+            "no node of its cluster can run the new version (its own node: not enough cpu: wants 5, 1 free)",
+        ),
         (100, ReplacePolicy::Overlap, "this copy must stop first, which `maxUnavailable` does not allow now"),
     ] {
         let mut harness = Harness::with_nodes();

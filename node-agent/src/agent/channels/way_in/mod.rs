@@ -33,6 +33,7 @@ use codeco_fabric::supervision::{ChildSpec, Policy, ScopedTask, TaskGroup, task_
 use codeco_protocol::api::{LossReason, TrafficStatus, TrafficView};
 use codeco_protocol::channels::{FlowKind, Outlet};
 use codeco_protocol::node_ports::NodePort;
+use codeco_protocol::services::Unreachable;
 use codeco_protocol::sources::residency::CopyBound;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -97,6 +98,23 @@ enum Attempt {
     /// Its failure is not reported, because the port's last holder may still be closing it.
     First,
     Later,
+}
+
+impl Port {
+    /// Returns the entry for the application's status, if the port stays closed. A port without a number has none:
+    /// `apply` has warned of it, and the manifest may mean it only for Kubernetes.
+    fn failure(&self, entry: &NodePort) -> Option<Unreachable> {
+        let (Self::Refused(why) | Self::Blocked { why, attempt: Attempt::Later, .. }) = self else {
+            return None;
+        };
+        Some(Unreachable {
+            namespace: entry.service.namespace.to_string(),
+            app: entry.service.app.to_string(),
+            address: format!("{}/{}", entry.port.node_port?, entry.port.protocol),
+            cause: why.clone(),
+            since: 0,
+        })
+    }
 }
 
 impl Settings {
@@ -187,6 +205,11 @@ impl Carrier {
             };
             let known = before.keys().find(is_same).cloned().and_then(|key| before.remove(&key));
             ports.insert(entry.clone(), self.advance(settings, entry, table, known));
+        }
+        // A node without a range is closed on purpose.
+        if settings.range.is_some() {
+            let closed = ports.iter().filter_map(|(entry, port)| port.failure(entry));
+            self.channels.health.set_closed_ports(closed.collect());
         }
         let pause = |port: &Port| match port {
             Port::Blocked { attempt: Attempt::First, .. } => Some(FIRST_RETRY_PAUSE),
