@@ -101,7 +101,13 @@ impl Planner<'_> {
 
     /// Returns `true` if a replica's serving copy must not stop for the newest version, which has failed.
     fn must_overlap(&self, index: u32) -> bool {
-        self.has_failed_everywhere || (self.app.has_failed_version(self.service) && self.is_rejected(index))
+        let Self { app, service, .. } = *self;
+        let held = app.replica(&service.name, index).and_then(|entry| entry.mandate.as_ref());
+        // A leader may close the broken copy for a drain, and the old one is then up for the same update again.
+        let has_failed_here =
+            held.is_some_and(|held| app.failed_clusters(service).any(|it| *it == held.cluster));
+        self.has_failed_everywhere
+            || (app.has_failed_version(service) && (has_failed_here || self.is_rejected(index)))
     }
 
     /// Returns `true` if a replica's stuck update holds budget that a drain needs.

@@ -130,6 +130,20 @@ fn wait_for_verdict(fleet: &mut Fleet) {
 }
 
 #[test]
+fn old_copy_that_outlives_its_broken_successor_is_not_stopped_for_the_failed_version() {
+    let mut fleet =
+        with_bad_version(2, "each: cluster, rollout: {waves: [1], soak: 10s, progressDeadline: 15s}");
+    wait_for_verdict(&mut fleet);
+    // The leader closes the broken copy for a drain, and reports the old one before the home hears of that drain.
+    fleet.full = vec![0];
+    fleet.change(0, |held| (held.generation, held.version) = (1, 1));
+    for _ in 0..60 {
+        fleet.run(1);
+        assert_ne!(fleet.each(|held| held.offered)[0], (2, ReplacePolicy::StopFirst));
+    }
+}
+
+#[test]
 fn failed_wave_stays_stopped_if_its_cluster_is_drained_after_a_restart_of_the_home() {
     let mut fleet = with_bad_version(2, CANARY);
     wait_for_verdict(&mut fleet);

@@ -37,7 +37,7 @@ pub(super) struct Assignment {
     cluster: usize,
     pub(super) node: NodeName,
     pub(super) generation: u64,
-    version: u32,
+    pub(super) version: u32,
     pub(super) rollback: Option<Rollback>,
     pub(super) leaving: DrainOutlook,
     /// The generation and the permission in the latest offer.
