@@ -338,6 +338,7 @@ fn all_views_agree_on_every_state_with_and_without_the_hub() {
     stage.run(&["wait", "job/two-problems", "--for=condition=Failed"]).ok();
     stage.run(&["wait", "app/two-problems", "--for=condition=Ready"]).failed_with_exit_code(1);
     stage.run(&["wait", "app/stopped-rollout", "--for=condition=Available"]).ok();
+    stage.run(&["wait", "app/healthy", "--for=condition=Complete"]).failed_with_exit_code(1);
     assert_eq!(
         stage.run(&["get", "jobs", "-o", "name"]).ok(),
         "app/finished\napp/scheduled\napp/two-problems\n"
@@ -434,6 +435,9 @@ fn unreachable_cluster_is_neither_forgotten_nor_ruled_out() {
     stage.fleet.start_hub().unwrap();
     stage.fleet.wait_hub().unwrap();
     await_state(&stage, "shop", "ClusterUnreachable");
+    assert!(stage.run(&["describe", "cluster/edge-2"]).ok().contains("Unknown"));
+    let doctor = stage.run(&["doctor"]);
+    assert!(doctor.code == 1 && doctor.stdout.contains("cluster/edge-2"), "{doctor:?}");
     for (name, node) in [("waits", "edge-2/node-1"), ("misspelt", "edge-1/ndoe-1")] {
         stage.run_with(&["apply", "-f", "-"], &app(name, SERVES, node, &json!({})).to_string()).ok();
     }

@@ -267,7 +267,7 @@ pub async fn udp(check: &str, address: SocketAddr, within: Duration) -> CheckVie
         Err(error) => {
             let next = match error {
                 ReachError::Closed => {
-                    format!("start what should listen at {address}, or correct the address")
+                    format!("start the hub or agent at {address}, or correct the address")
                 }
                 ReachError::Unanswered { .. } => format!(
                     "allow UDP to {address} and its answers back in every firewall between; TCP alone is not enough"

@@ -202,7 +202,7 @@ impl Effects<Ledger> for LedgerEffects {
         if ready {
             self.member.readiness.met("lease");
         } else {
-            self.member.readiness.unmet("lease", "the cluster's leader has not granted one");
+            self.member.readiness.unmet("lease", "it waits for contact with its cluster's leader");
         }
         let reasons = self.member.readiness.reasons();
         let mut facts = ledger.facts();

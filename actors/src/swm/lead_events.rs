@@ -69,7 +69,7 @@ pub(super) fn record_lead_note(member: &Arc<Member>, cluster: &ClusterName, note
             Warning,
             "NodeLost",
             &name,
-            "does not answer and its lease has ended: its replicas are placed elsewhere, unless their data is on it; check its machine and network".into(),
+            "is unreachable and its lease has expired: its replicas move to other nodes that fit, unless their data is on it; check its machine and network".into(),
         ),
         LeadNote::Forgotten(name) => {
             node_event(Normal, "NodeForgotten", &name, "was removed from the cluster by an operator".into());

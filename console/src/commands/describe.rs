@@ -446,7 +446,7 @@ fn node_fields(node: &NodeView, now: WallTime) -> Fields {
         .with("Name", &node.name)
         .with("Cluster", &node.cluster)
         .with("Id", node.id)
-        .with("Status", format!("{:?}", node.status))
+        .with("Status", crate::render::nodes::status_labels(node).join(","))
         .with("Role", if node.lead { "lead" } else { "node" })
         .with("Capacity", &node.capacity)
         .with("Used", &node.used)

@@ -386,9 +386,11 @@ impl GetArgs {
             super::classes::ensure_exists(session, &client, class)?;
         }
         if let (Some(name), true) = (name, list.items.is_empty()) {
-            return Err(
-                Failure::not_found(format!("{kind}/{name}")).next(format!("codeco get {}", kind.plural()))
-            );
+            let mut failure = Failure::not_found(format!("{kind}/{name}"));
+            let namespace = filter.namespace.as_ref().filter(|_| matches!(kind, Kind::App | Kind::Replica));
+            failure.body.message.extend(namespace.map(|namespace| format!(" in namespace {namespace}")));
+            let everywhere = if namespace.is_some() { " -A" } else { "" };
+            return Err(failure.next(format!("codeco get {}{everywhere}", kind.plural())));
         }
         if matches!(kind, Kind::Run | Kind::Scaler | Kind::Usage)
             && list.items.is_empty()

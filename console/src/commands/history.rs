@@ -240,7 +240,7 @@ fn nothing_found(name: &AppName, versions: &[RevisionView], to: Option<u64>) -> 
     let kept = format!("the history has generation {}", kept.join(", "));
     match to {
         Some(generation) => Failure::not_found(format!("generation {generation} of app/{name}"))
-            .next(format!("{kept}; older generations are not kept")),
+            .next(format!("choose another one: {kept}")),
         None => {
             let skipped = if versions.len() > 1 {
                 format!(

@@ -69,9 +69,8 @@ pub(super) fn failure_of(client: &Client, app: &AppView, problem: &Problem) -> F
 /// Adds the last log line and the next step of the application's worst problem to the error of a wait.
 pub(super) fn with_worst_problem(client: &Client, app: &AppView, mut failure: Failure) -> Failure {
     let Some(problem) = app.problems.first() else { return failure };
-    // The counts may look healthy, because the old copies serve.
-    let is_held = matches!(problem.reason, StatusReason::RolloutStopped | StatusReason::TwoHomes);
-    if is_held && failure.class == ExitClass::Timeout {
+    // The last progress is less clear, and may even look healthy because the old copies serve.
+    if problem.reason.health().is_some() && failure.class == ExitClass::Timeout {
         failure.body.message = format!("timed out: {problem}");
     }
     if let Some(line) = last_log_line(client, app, problem) {

@@ -6,7 +6,7 @@ mod agents;
 use clap::{Args, Subcommand};
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
-    AppView, CodecoApp, List, Placement, Problem, RolledBack, Rollout, RolloutPhase, RolloutView,
+    AppHealth, AppView, CodecoApp, List, Placement, Problem, RolledBack, Rollout, RolloutPhase, RolloutView,
     StatusReason, codes, rfc3339,
 };
 use serde::Serialize;
@@ -90,6 +90,13 @@ impl StatusArgs {
             app = fetch(session)?;
         }
         let verdict = verdict(&client, &app);
+        if verdict.is_ok() && app.health.is_some_and(|health| health != AppHealth::Well) {
+            writeln!(
+                session.stderr,
+                "note: app/{name} is {}; --wait succeeds only once it is ready",
+                app.status()
+            )?;
+        }
         let printed = match self.output.yaml() {
             Some(as_yaml) => session.write_value(&Status::of(app), as_yaml),
             None => {

@@ -3,6 +3,7 @@
 use clap::Args;
 use codeco_protocol::api::{AppHealth, AppView, ConditionStatus, JobKind, ReplicaView};
 use codeco_protocol::ids::ServiceName;
+use codeco_protocol::services::{PORTS_OPEN, SERVICES_REACHABLE};
 
 use super::replica::ReplicaArg;
 use super::waiting::{State, Waiter, readiness};
@@ -63,6 +64,10 @@ fn parse_goal(text: &str) -> Result<Goal, String> {
     })
 }
 
+fn is_listed_only_if_false(condition: &str) -> bool {
+    [PORTS_OPEN, SERVICES_REACHABLE].iter().any(|it| it.eq_ignore_ascii_case(condition))
+}
+
 impl Goal {
     fn state_of(&self, app: &AppView, replicas: &[ReplicaView]) -> State {
         match self {
@@ -75,6 +80,9 @@ impl Goal {
                 _ => Self::Ready.state_of(app, replicas),
             },
             Self::Failed if app.health == Some(AppHealth::Failed) => State::Done,
+            Self::Complete if app.services.iter().all(|service| service.job.is_none()) => State::Stuck(
+                "has no job, so it never completes; a job needs restartPolicy Never or OnFailure".to_owned(),
+            ),
             Self::Complete => readiness(app, replicas, app.generation, &[JobKind::Once]),
             Self::Healthy if app.health == Some(AppHealth::Well) => State::Done,
             Self::Healthy | Self::Failed | Self::Deleted => State::Pending(format!("is {}", app.status())),
@@ -82,6 +90,7 @@ impl Goal {
                 match app.conditions.iter().find(|it| it.kind.eq_ignore_ascii_case(name)) {
                     Some(found) if found.status == *status => State::Done,
                     Some(found) => State::Pending(format!("has {}={:?}", found.kind, found.status)),
+                    None if *status == ConditionStatus::True && is_listed_only_if_false(name) => State::Done,
                     None => {
                         let present: Vec<_> = app.conditions.iter().map(|it| it.kind.as_str()).collect();
                         State::Pending(format!("has no condition {name}, only {}", present.join(", ")))

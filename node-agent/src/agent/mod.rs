@@ -171,7 +171,7 @@ async fn run_until(
         dial_out_only: config.dial_out_only,
         began,
         // The conditions of readiness, each with the reason that is shown until it is met.
-        conditions: vec![("lease", "the cluster's leader has not granted one")],
+        conditions: vec![("lease", "it waits for contact with its cluster's leader")],
         faults: config.faults,
         privacy: config.privacy,
         trust: renewals.trust().clone(),

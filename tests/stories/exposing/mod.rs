@@ -261,13 +261,12 @@ fn every_node_answers_and_each_closed_port_has_its_reason() {
         1,
     );
     stage.await_output(&["status"], "30080/TCP is closed on edge-1/node-2: another program");
-    assert_eq!(stage.run(&["get", "apps", "--state", "PortNotOpened", "-o", "name"]).ok(), "app/shop\n");
+    assert_eq!(stage.run(&["get", "apps", "--state", "Degraded", "-o", "name"]).ok(), "app/shop\n");
     drop(other_program);
     await_version(&nodes, "one");
-    until("the problem has ended", || {
-        let status = stage.run(&["status"]).stdout;
-        if status.contains("is closed on") { Err(status) } else { Ok(()) }
-    });
+    for goal in ["--for=condition=PortsOpen", "--for=condition=Healthy"] {
+        stage.run(&["wait", "app/shop", goal, "--timeout=3m"]).ok();
+    }
     assert!(nodes.iter().all(|node| echo(*node) == "one hello"));
 
     let api = Api::new(&stage.fleet.access().unwrap(), Vec::new()).unwrap();

@@ -42,8 +42,14 @@ fn backup_warning(shown: &[(&App, &str)]) -> Option<String> {
     let (app, standby) = shown.first()?;
     let name = format!("{}/{}", app.spec.context.namespace, app.spec.context.name);
     Some(match shown.len() {
-        1 => format!("the home of {name} is unreachable: showing the backup on {standby}"),
-        count => format!("the home of {count} apps, such as {name}, is unreachable: showing their backups"),
+        1 => format!(
+            "the hub or agent that manages {name} is unreachable, so its state is from a backup on {standby} and may \
+             be outdated; see `codeco status`"
+        ),
+        count => format!(
+            "the hub or agent that manages {count} apps, such as {name}, is unreachable, so their state is from \
+             backups and may be outdated; see `codeco status`"
+        ),
     })
 }
 
@@ -188,7 +194,8 @@ impl MemberFleet {
                 // A backup lacks the reason of a wait, and nobody asks for bids now.
                 for replica in snapshot.app.replicas.values_mut().filter(|replica| replica.mandate.is_none())
                 {
-                    let message = "its home is unreachable, and the backup names no cluster for it";
+                    let message =
+                        "it has no cluster yet, and the hub or agent that chooses one is unreachable";
                     replica.waiting = Some(Unplaced::new(StatusReason::HomeUnreachable, message));
                 }
                 found.entry(uid).or_insert((snapshot, Some(keeper)));

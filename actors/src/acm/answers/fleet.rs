@@ -272,7 +272,9 @@ impl Fleet for MemberFleet {
         let mut clusters = cluster_views(&self.member.shared_state, &nodes, boot_now());
         let survey = self.survey_of(filter.cluster.as_ref()).await;
         survey.complete_clusters(&mut clusters);
+        let remembered = self.remembered_clusters(&clusters, &filter).await;
         clusters.retain(|cluster| window.as_ref().is_none_or(|window| window.contains(&cluster.name)));
+        clusters.extend(remembered);
         let drained =
             self.read_home(|home| home.drained().cloned().collect::<Vec<_>>()).await.unwrap_or_default();
         for cluster in clusters.iter_mut().filter(|cluster| drained.contains(&cluster.name)) {

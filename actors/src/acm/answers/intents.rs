@@ -288,7 +288,7 @@ fn service_warning(app: &ResolvedApp, service: &ResolvedService, runtime: PlainR
             "; there its name resolves only for callers with serviceChannels to it"
         };
         format!(
-            "service {}: service has no effect on nodes with the runtime {}{advice}",
+            "service {}: service has no effect on this fleet's nodes with the `{}` runtime{advice}",
             service.name,
             runtime.name()
         )
@@ -307,7 +307,7 @@ pub(super) fn runtime_warnings(
         let (fields, effect) = runtime.unsupported(&service.workload, enforces_limits);
         if !enforces_limits && service.workload.admission().allows_trimming() {
             warnings.push(format!(
-                "service {}: admitBy has no effect on nodes with the runtime {name} that lack cgroups",
+                "service {}: admitBy has no effect on this fleet's nodes with the `{name}` runtime that lack cgroups",
                 service.name
             ));
         }
@@ -322,7 +322,7 @@ pub(super) fn runtime_warnings(
                 PlainRuntime::Containers => "",
             };
             warnings.push(format!(
-                "service {}: {named}{more} {effect} on nodes with the runtime {name}{meaning}",
+                "service {}: {named}{more} {effect} on this fleet's nodes with the `{name}` runtime{meaning}",
                 service.name
             ));
         }
@@ -349,7 +349,7 @@ fn unused_objects_warning(resolved: &ResolvedApp, runtime: PlainRuntime) -> Opti
     let names: Vec<String> = unused.into_iter().take(FIELDS_NAMED_MAX).collect();
     (!names.is_empty()).then(|| {
         format!(
-            "spec.objects: {} has no effect on nodes with the runtime {}",
+            "spec.objects: {} has no effect on this fleet's nodes with the `{}` runtime",
             names.join(", "),
             runtime.name()
         )
@@ -386,9 +386,9 @@ mod tests {
         assert_eq!(
             runtime_warnings(&resolved, PlainRuntime::Process, true),
             [
-                "service web: podMetadata has no effect on nodes with the runtime process, which run `command` \
+                "service web: podMetadata has no effect on this fleet's nodes with the `process` runtime, which run `command` \
                  directly and use no containers",
-                "service web: service has no effect on nodes with the runtime process; there its name resolves only \
+                "service web: service has no effect on this fleet's nodes with the `process` runtime; there its name resolves only \
                  for callers with serviceChannels to it"
             ]
         );
@@ -404,7 +404,7 @@ mod tests {
         assert_eq!(
             warnings("image: i, command: [c]"),
             [
-                "service web: containers[0].image has no effect on nodes with the runtime process, which run `command` \
+                "service web: containers[0].image has no effect on this fleet's nodes with the `process` runtime, which run `command` \
                  directly and use no containers",
                 ""
             ]
@@ -413,7 +413,7 @@ mod tests {
             warnings("command: [c]"),
             [
                 "",
-                "service web: containers[0] without an image does not start on nodes with the runtime containers"
+                "service web: containers[0] without an image does not start on this fleet's nodes with the `containers` runtime"
             ]
         );
         let [process, containers] = warnings("image: i");

@@ -1,4 +1,4 @@
-//! The lost nodes that only their lead still knows.
+//! The lost nodes that only their lead still knows, and the lost clusters that only the home does.
 //!
 //! A member learns of a node from that node's own facts, so after a restart it knows no dead one. The lead has them in
 //! its journal, and replicas may wait for them. It is asked only for a request to the API.
@@ -12,7 +12,7 @@ use codeco_fabric::peers::InspectRequest;
 use codeco_fabric::supervision::ChildRef;
 use codeco_membership::Liveness;
 use codeco_placement::election::elector::Elector;
-use codeco_protocol::api::{Condition, ConditionStatus, NodeStatus, NodeView};
+use codeco_protocol::api::{ClusterStatus, ClusterView, Condition, ConditionStatus, NodeStatus, NodeView};
 use codeco_protocol::ids::{ClusterName, MemberId, NodeName};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::WallTime;
@@ -20,7 +20,7 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::fleet::MemberFleet;
-use super::node_views::liveness;
+use super::node_views::{blank_cluster, liveness};
 use crate::acm::changes::NodeKey;
 use crate::acm::directory::own_node_view;
 
@@ -54,6 +54,34 @@ pub async fn answer_lost_nodes(elector: &ChildRef<CoreMessage<Elector>>) -> Resu
 }
 
 impl MemberFleet {
+    /// Returns the clusters that the home remembers and `listed` lacks, because none of their nodes has been reachable
+    /// since this member started.
+    pub(super) async fn remembered_clusters(
+        &self,
+        listed: &[ClusterView],
+        filter: &Filter,
+    ) -> Vec<ClusterView> {
+        let founded = self.read_home(|home| home.founded().cloned().collect::<BTreeSet<_>>()).await;
+        let mut missing = founded.unwrap_or_default();
+        for cluster in listed {
+            missing.remove(&cluster.name);
+        }
+        missing.retain(|name| filter.cluster.as_ref().is_none_or(|wanted| wanted == name));
+        let changes = self.change_log();
+        let log = changes.log();
+        let view = |name: &ClusterName| {
+            let state = log.clusters.get(name);
+            let since = state.and_then(|state| state.since).unwrap_or(log.begun());
+            ClusterView {
+                nodes: state.map_or(0, |state| state.nodes),
+                replicas: state.map_or(0, |state| state.replicas),
+                age_ms: wall_now().0.saturating_sub(since.0),
+                ..blank_cluster(name, ClusterStatus::Unknown)
+            }
+        };
+        missing.iter().map(view).collect()
+    }
+
     /// Adds the matching lost nodes of the given clusters, or of all, that `nodes` lacks.
     pub(super) async fn add_lost_nodes(
         &self,

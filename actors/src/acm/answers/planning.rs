@@ -167,8 +167,7 @@ impl MemberFleet {
     ) -> Result<(), ApiError> {
         let (id, name) = self.find_node_for(&format!("{cluster}/{node}"), TakenFrom::OwnCluster).await?;
         let unreachable = |why: String| {
-            let next =
-                "only the node itself can store its mode; ask again when `codeco get nodes` shows it Ready";
+            let next = "a node must be reachable to be cordoned, drained or uncordoned; try again when `codeco get nodes` shows it Ready";
             error(
                 503,
                 codes::NODE_UNREACHABLE,

@@ -50,8 +50,7 @@ impl Reachability {
         self.failed_calls.iter().chain(&self.closed_ports)
     }
 
-    /// Adds the failures that nodes of an application's clusters report. A failed call marks it as degraded, but a
-    /// closed port does not, because other nodes may serve it.
+    /// Adds the failures that nodes of an application's clusters report.
     pub(super) fn apply_to(&self, app: &mut AppView) {
         let concerns_app = |Report { node, failure, .. }: &&Report| {
             failure.namespace == app.namespace.as_str()

@@ -62,7 +62,7 @@ impl MemberFleet {
         let refused = |why: String, next: &str| {
             error(409, codes::NODE_NOT_FORGOTTEN, object.clone(), format!("node {name}: {why}"), next)
         };
-        let stop_hint = "stop its agent first, and wait until it counts as dead; nothing was changed";
+        let stop_hint = "stop its agent first, and wait until `codeco get nodes` shows it as Unknown; nothing was changed";
         if matches!(self.member.shared_state.liveness(id), Some(Liveness::Alive | Liveness::Suspect)) {
             return Err(if found.status == NodeStatus::Unknown {
                 refused(format!("it {NOT_DEAD_YET}"), NOT_DEAD_YET_HINT)
@@ -86,7 +86,8 @@ impl MemberFleet {
                 return Err(refused(why, next));
             }
             Err(InspectError::Unreachable(why)) => {
-                let next = "only the leader can remove the node; it is safe to retry";
+                let next = "only the leader can remove a node, so try again once `codeco get clusters` shows one; if most voters are \
+                            gone for good, first run `codeco electorate replace CLUSTER --with NODE`";
                 let message = format!("the leader of cluster {cluster} {why}");
                 return Err(error(503, codes::NODE_UNREACHABLE, object, message, next));
             }

@@ -357,7 +357,8 @@ fn main_row(
     } else {
         row.phase = ReplicaPhase::Reserving;
         row.reason = Some(StatusReason::Scheduling);
-        row.message = if snapshot.origin == Origin::Backup {
+        row.message = if snapshot.origin == Origin::Backup || snapshot.unreachable.contains(&mandate.cluster)
+        {
             format!("it is assigned to cluster {}, but no node reports it", mandate.cluster)
         } else {
             format!("choosing a node in cluster {}", mandate.cluster)

@@ -172,7 +172,7 @@ impl Located {
                 error(status, code, object, message, &self.advice_for_unready(code))
             }
             InspectError::Unreachable(_) => {
-                let next = "only that node can answer; ask again when `codeco get nodes` shows it Ready and at this version";
+                let next = "only that node can answer; check its machine and network, and try again when `codeco get nodes` shows it Ready and up to date";
                 error(
                     503,
                     codes::NODE_UNREACHABLE,

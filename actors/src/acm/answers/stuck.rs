@@ -58,9 +58,9 @@ fn cluster_finding(cluster: &ClusterView) -> Option<CheckView> {
             return maintenance_finding(&cluster.conditions, place);
         }
         (ClusterStatus::Unknown, _) => (
-            "the member that answers reaches none of its nodes",
+            "all nodes of the cluster are unreachable",
             format!(
-                "if it is only cut off, it keeps deciding by itself; if it is gone for good: `codeco cluster forget {name}`"
+                "check the site's power and network; if it is gone for good: `codeco cluster forget {name}`"
             ),
         ),
         // Term 0: no lead of this cluster has ever been seen.
@@ -73,7 +73,7 @@ fn cluster_finding(cluster: &ClusterView) -> Option<CheckView> {
         _ => (
             "its leader is unreachable",
             format!(
-                "if it is only cut off, it keeps deciding by itself; {replace_hint}; if the whole cluster is gone: `codeco cluster forget {name}`"
+                "check the site's power and network; {replace_hint}; if the whole cluster is gone: `codeco cluster forget {name}`"
             ),
         ),
     };

@@ -68,7 +68,7 @@ fn step(reason: StatusReason) -> &'static str {
         R::RolloutStopped => {
             "look at the app's logs and events to see why the new version failed, and apply a fixed one"
         }
-        R::JobFailed => "read the log to see why the run failed, and apply a fixed version",
+        R::JobFailed => "find the cause in this message or in the log, and apply a fixed manifest",
         R::CrashLoop | R::ReplicaFailed => {
             "find the cause in this message or in the log, and apply a fixed version"
         }
@@ -111,23 +111,23 @@ fn step(reason: StatusReason) -> &'static str {
         }
         R::ServiceUnreachable => "check that the Service has ready replicas and the right target port",
         R::ClusterUnreachable => {
-            "check the site's power and network; a site that is only cut off keeps running"
+            "check the site's power and network; a site that has only lost its uplink keeps running"
         }
         R::NoLeader => {
-            "wait a few seconds for an election. If this lasts, check the network to the cluster's voters and start \
-             those that are down"
+            "start the cluster's nodes that are down, or restore the network to them; a leader is elected within seconds \
+             once most voters are reachable"
         }
         R::HomeUnreachable => {
-            "start its home again or restore the network to it; replicas keep running meanwhile, except `fence` ones \
-             whose `lostAfter` has passed"
+            "start that hub or agent again, or restore the network to it; `codeco describe` names it as the app's \
+             Home. Replicas normally keep running meanwhile"
         }
         R::DrainBlocked => {
-            "if its data holds the replica, copy the data and set `dataPolicy: leaveBehind`; otherwise add or free a node \
-             that can run it, or scale its service to 0. `codeco uncordon` cancels the drain"
+            "add or free a node that can run it, scale its service to 0, or cancel the drain with `codeco uncordon`. A \
+             replica with local data leaves its cluster only with `dataPolicy: leaveBehind`"
         }
         R::ReplacementBlocked => {
-            "if this message names `maxUnavailable`, raise it under `placement.disruptionBudget` and accept a short \
-             outage; if not, add or free a node that can run the new copy. Or undo the last change"
+            "allow a short outage by raising `placement.disruptionBudget.maxUnavailable`, or add a node on which the \
+             new version can start first"
         }
         R::TwoHomes => {
             "start that machine again, or restore the network to it; the latest change then wins. An agent of that \
@@ -179,6 +179,11 @@ pub(super) fn advise(
         }
         (StatusReason::RolloutStopped, None) => {
             format!("{step}; or roll back with `{}`", commands.on_app("rollback"))
+        }
+        (StatusReason::ReplacementBlocked, _) if problem.cause.is_some() => {
+            "the old version keeps running; correct the new one's requests or selectors, add or free a node, or undo the \
+             change"
+                .to_owned()
         }
         (StatusReason::JobFailed, _) => format!("{step}; or try again with `{}`", commands.on_app("run")),
         _ => step.to_owned(),

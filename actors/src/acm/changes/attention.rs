@@ -153,7 +153,7 @@ fn cluster_entry(
 }
 
 fn silent_clusters(scene: &Scene<'_>) -> Option<Attention> {
-    let next = "check the site's power and network; a site that is only cut off keeps running by itself, and one that \
+    let next = "check the site's power and network; a site that has only lost its uplink keeps running, and one that \
                 is gone for good is removed with `codeco cluster forget`";
     let is_silent = |state: &ClusterState| state.health == ClusterHealth::Silent;
     cluster_entry(
@@ -167,16 +167,17 @@ fn silent_clusters(scene: &Scene<'_>) -> Option<Attention> {
 
 /// Returns the entry for the clusters that an agent has asked in vain.
 fn unknown_clusters(scene: &Scene<'_>) -> Option<Attention> {
-    let next = "ask that site with `--agent CLUSTER`, or check its power and network; a site that is only cut off \
-                keeps running by itself";
+    let next = "ask that site with `--agent CLUSTER`, or check its power and network; a site that has only lost its \
+                uplink keeps running";
     let is_unknown = |state: &ClusterState| state.health == ClusterHealth::Unknown;
-    let words = ["gives no answer to this member", "give no answer to this member"];
+    let words = ["is unreachable from here", "are unreachable from here"];
     cluster_entry(scene, AttentionCause::ClustersSilent, is_unknown, words, next)
 }
 
 fn leaderless_clusters(scene: &Scene<'_>) -> Option<Attention> {
-    let next = "wait a few seconds for an election. If this lasts, check the network to the cluster's voters and start \
-                those that are down; if most are gone for good, run `codeco electorate replace`";
+    let next = "start the cluster's nodes that are down, or restore the network to them; a leader is elected within \
+                seconds once most voters are reachable. If they are gone for good, run `codeco electorate replace CLUSTER \
+                --with NODE`";
     let has_no_lead = |state: &ClusterState| state.trouble == Some(ClusterTrouble::NoLead);
     let words = ["has no reachable leader", "have no reachable leader"];
     cluster_entry(scene, AttentionCause::NoLead, has_no_lead, words, next)
@@ -231,7 +232,7 @@ fn nodes(scene: &Scene<'_>) -> Vec<Attention> {
         |state| !state.is_starting && !matches!(state.status, NodeStatus::Ready | NodeStatus::Unknown),
         node_trouble,
         "are not ready",
-        "read the node's conditions, and run `codeco doctor`, which names the cause and the fix",
+        "fix any problem of its cluster first; otherwise read the node's conditions, and run `codeco doctor`",
     );
     let expiring = group(
         AttentionCause::CertificatesExpiring,

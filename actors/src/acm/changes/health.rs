@@ -170,10 +170,16 @@ impl<'a> Assessment<'a> {
     }
 
     fn into_problems(mut self) -> Problems {
+        let lineage = self.circumstances.lineage;
         for ((reason, _), rows) in &self.replicas {
             let Some(mut problem) = problems::of_replicas(&self.key, *reason, rows) else { continue };
             if *reason == StatusReason::NotReady && rows.iter().all(|row| self.lacks_lease(row)) {
                 problem.cause = Some(StatusReason::NoLeader);
+            }
+            let must_stop =
+                |row: &&ReplicaView| lineage.must_stop_first.contains(&(row.service.clone(), row.index));
+            if *reason == StatusReason::ReplacementBlocked && !rows.iter().any(must_stop) {
+                problem.cause = Some(StatusReason::Unschedulable);
             }
             self.problems.push(problem);
         }
@@ -262,7 +268,17 @@ impl<'a> Assessment<'a> {
                     None => self.find_unplaceable(service).map(|row| (row, StatusReason::Unschedulable)),
                 };
                 let is_down = !self.rows.iter().any(|row| row.service == *service && self.may_serve(row));
-                self.problems.push(problems::stopped_rollout(&self.key, service, waves, copy, is_down));
+                let mut problem = problems::stopped_rollout(&self.key, service, waves, copy, is_down);
+                // The broken copy may be gone, as after a drain, and its evidence with it.
+                if copy.is_none()
+                    && let Some(earlier) = self
+                        .earlier_problems()
+                        .find(|it| (it.reason, &it.service) == (problem.reason, &problem.service))
+                    && earlier.cause.is_some_and(|cause| cause != StatusReason::Unschedulable)
+                {
+                    (problem.cause, problem.detail) = (earlier.cause, earlier.detail.clone());
+                }
+                self.problems.push(problem);
             }
         }
         if self.circumstances.origin == Origin::Backup && self.is_rolling() && self.problems.is_empty() {

@@ -32,6 +32,8 @@ pub(in crate::acm) struct Lineage {
     pub(super) blocked: BTreeSet<(ServiceName, u32)>,
     /// Those of them whose next copy fits on no node.
     pub(super) unplaceable: BTreeSet<(ServiceName, u32)>,
+    /// Those of them that would have to stop first, which `maxUnavailable` forbids.
+    pub(super) must_stop_first: BTreeSet<(ServiceName, u32)>,
     /// The replicas with `each` that are being taken from their places outside a rollout, as in a drain.
     pub(super) displaced: BTreeSet<(ServiceName, u32)>,
 }
@@ -62,8 +64,9 @@ impl Lineage {
         let names = |is_wanted: &dyn Fn(&ServiceSpec) -> bool| {
             services().filter(|service| is_wanted(service)).map(|service| service.name.clone()).collect()
         };
-        let mut blocked: BTreeSet<_> =
+        let must_stop_first: BTreeSet<_> =
             app.replicas.keys().filter(|key| app.forbidden_stop(key).is_some()).cloned().collect();
+        let mut blocked = must_stop_first.clone();
         let mut unplaceable = BTreeSet::new();
         for (service, progress) in changes {
             let waiting = |reason: RolloutWait| {
@@ -92,6 +95,7 @@ impl Lineage {
             }),
             blocked,
             unplaceable,
+            must_stop_first,
             displaced: displaced.map(|(key, _)| key.clone()).collect(),
         }
     }

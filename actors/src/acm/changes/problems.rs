@@ -194,7 +194,9 @@ fn predicate(reason: StatusReason, row: &ReplicaView) -> String {
         R::SourceLost => "is running without the device or stream that it needs".into(),
         R::ClusterUnreachable => format!("may still be running, but {cluster} is unreachable"),
         R::NoLeader => format!("may still be running, but {cluster} has no reachable leader"),
-        R::HomeUnreachable => "has no known node, and its home is unreachable".into(),
+        R::HomeUnreachable => {
+            "has no known node, and the hub or agent that manages its app is unreachable".into()
+        }
         R::SourceUnknown => "is running, but the state of its source is not known".into(),
         R::DrainBlocked => format!("blocks a drain, because no other node can take it over from {node}"),
         R::ReplacementBlocked => "cannot be replaced".into(),
@@ -253,7 +255,10 @@ pub(super) fn failed_run(key: &AppKey, row: &ReplicaView) -> Problem {
 }
 
 pub(super) fn unreachable_home(key: &AppKey) -> Problem {
-    let message = format!("the state of app {} is not known, because its home is unreachable", app_name(key));
+    let message = format!(
+        "the state of app {} is not known, because the hub or agent that manages it is unreachable",
+        app_name(key)
+    );
     Problem::new(StatusReason::HomeUnreachable, message)
 }
 

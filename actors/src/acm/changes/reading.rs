@@ -173,8 +173,8 @@ impl ChangeLog {
         let mut warnings = self.warnings_about(at, &[&self.clusters, &self.nodes, &self.apps]);
         if !self.keeper.is_hub && self.hubs.rows_at(at).iter().all(|row| !row.state.is_heard) {
             warnings.push(format!(
-                "without a hub, the last changes are those of the cluster of {} and those that it has seen while \
-                 somebody looked; `codeco get changes` asks the other clusters too",
+                "no hub is reachable, so the last changes come from agent {} and may lack those of other clusters; \
+                 `codeco get changes` asks them too",
                 self.keeper.name
             ));
         }

@@ -69,7 +69,7 @@ pub(super) fn cluster_trouble(state: &ClusterState) -> Option<String> {
     Some(match (state.health, state.trouble) {
         (ClusterHealth::Well, _) => return None,
         (ClusterHealth::Silent, _) => "is unreachable".to_owned(),
-        (ClusterHealth::Unknown, _) => "gives no answer to this member".to_owned(),
+        (ClusterHealth::Unknown, _) => "is unreachable from here".to_owned(),
         (_, Some(ClusterTrouble::Starting)) => "is starting".to_owned(),
         (_, Some(ClusterTrouble::NoLead)) => "has no reachable leader".to_owned(),
         (_, Some(ClusterTrouble::Braked)) => {

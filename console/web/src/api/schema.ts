@@ -242,6 +242,10 @@ export type StatusReason =
    */
   | "ServiceUnreachable"
   /**
+   * A node cannot open a node port of the application.
+   */
+  | "PortNotOpened"
+  /**
    * The replica's cluster is unreachable. It may still be running.
    */
   | "ClusterUnreachable"
@@ -273,10 +277,6 @@ export type StatusReason =
    * A failed version was rolled back automatically.
    */
   | "RolledBack"
-  /**
-   * A node cannot open a node port of the application.
-   */
-  | "PortNotOpened"
   /**
    * A service cannot be autoscaled.
    */

@@ -196,6 +196,11 @@ impl Home {
         self.founded.contains(cluster)
     }
 
+    /// Returns the clusters that are founded.
+    pub fn founded(&self) -> impl Iterator<Item = &ClusterName> {
+        self.founded.iter()
+    }
+
     /// Operator command: declares `cluster` lost, so any copies still running there are disregarded. All its
     /// mandates may be reassigned. Returns their number.
     pub fn cluster_lost(&mut self, now: BootTime, cluster: &ClusterName, out: &mut Vec<HomeOutput>) -> usize {

@@ -145,7 +145,7 @@ impl Home {
                         because("its source here is lost, and no other would do")
                     }
                     _ if current_mandate.is_some_and(|held| held.cluster == facts.name) => {
-                        because("it is to leave its node here, and no other node would do")
+                        because("it must leave its present node, and no other node of this cluster fits")
                     }
                     _ if current_mandate.is_some_and(|held| self.is_not_clean_enough(now, held, facts)) => {
                         because("its electricity is not clean enough to be worth a move")

@@ -335,7 +335,9 @@ impl Runtime for ProcessRuntime {
     }
 
     fn exec_prefix(&self, replica: &RunningReplica) -> Result<Vec<OsString>, String> {
-        let pid = replica.pid.ok_or_else(|| format!("no process of it runs now: it is {}", replica.phase))?;
+        let pid = replica
+            .pid
+            .ok_or_else(|| format!("the replica has no running process, because it is {}", replica.phase))?;
         Ok(self
             .shim_command
             .iter()
@@ -555,7 +557,8 @@ impl Runtime for ProcessRuntime {
                     .ok_or_else(|| format!("its container {named} does not run now"))?,
             );
         }
-        let program = program.ok_or_else(|| format!("no process of it runs now: it is {}", copy.phase))?;
+        let program = program
+            .ok_or_else(|| format!("the replica has no running process, because it is {}", copy.phase))?;
         let kind = if self.containers().is_some() { command::Kind::Image } else { command::Kind::Process };
         command::run(&self.shim_command, program, kind, command, ends).await
     }

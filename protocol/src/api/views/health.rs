@@ -83,6 +83,8 @@ pub enum StatusReason {
     SourceLost,
     /// Calls to a Service fail.
     ServiceUnreachable,
+    /// A node cannot open a node port of the application.
+    PortNotOpened,
     /// The replica's cluster is unreachable. It may still be running.
     ClusterUnreachable,
     /// The replica's cluster has no leader.
@@ -99,8 +101,6 @@ pub enum StatusReason {
     TwoHomes,
     /// A failed version was rolled back automatically.
     RolledBack,
-    /// A node cannot open a node port of the application.
-    PortNotOpened,
     /// A service cannot be autoscaled.
     ScalingImpaired,
     /// A cluster or node is being chosen. This is no problem.
@@ -141,13 +141,13 @@ impl StatusReason {
             | Self::NoMatchingNode
             | Self::Unschedulable
             | Self::SourceLost
-            | Self::ServiceUnreachable => Some(AppHealth::Short),
+            | Self::ServiceUnreachable
+            | Self::PortNotOpened => Some(AppHealth::Short),
             Self::ClusterUnreachable | Self::NoLeader | Self::HomeUnreachable | Self::SourceUnknown => {
                 Some(AppHealth::Unknown)
             }
             Self::DrainBlocked | Self::ReplacementBlocked | Self::TwoHomes => Some(AppHealth::Changing),
             Self::RolledBack
-            | Self::PortNotOpened
             | Self::ScalingImpaired
             | Self::Scheduling
             | Self::WaitingForWave

@@ -300,7 +300,9 @@ impl MemberFleet {
         let has_looked = Lookout::of(&self.member).looks.lock().since.is_some_and(|since| since <= at);
         (!self.member.shared_state.own.is_hub() && !has_looked).then(|| {
             let name = self.member.full_name();
-            format!("{name} is an agent, and knows the applications of other homes only while somebody looks")
+            format!(
+                "{name} is an agent, and records no history of the applications that other members manage"
+            )
         })
     }
 

@@ -216,3 +216,30 @@ fn crash_loop_lasts_while_its_replica_is_ready_between_crashes() {
         assert_eq!(case.enter(4, &ready), AppHealth::Well);
     }
 }
+
+#[test]
+fn stopped_rollout_keeps_its_evidence_after_the_broken_copy_is_gone() {
+    let mut case = Case::new();
+    case.lineage.failed_versions.push(web(0).0);
+    case.lineage.outdated.insert((web(0).0, 1));
+    let broken =
+        ReplicaView { restarts: 3, message: "exit code 3".to_owned(), ..of_generation(2, P::Starting) };
+    case.enter(2, &[of_generation(1, P::Running), broken]);
+    case.enter(3, &[of_generation(1, P::Running)]);
+    let problem = &case.judge(4, &[of_generation(1, P::Running)]).problems[0];
+    assert_eq!((problem.cause, problem.detail.as_deref()), (Some(R::CrashLoop), Some("exit code 3")));
+    assert_eq!(problem.replica_with_log(), None, "that would be the log of the old copy");
+}
+
+#[test]
+fn blocked_update_is_advised_to_raise_its_budget_only_if_that_helps() {
+    let mut case = Case::new();
+    case.lineage.blocked.insert(web(0));
+    let names_budget = |case: &Case| {
+        let problems = case.judge(2, &[replica(P::Running)]).advised_problems(&app_key("a", 0), None);
+        problems[0].next.as_ref().unwrap().contains("maxUnavailable")
+    };
+    assert!(!names_budget(&case));
+    case.lineage.must_stop_first.insert(web(0));
+    assert!(names_budget(&case));
+}

@@ -193,14 +193,17 @@ fn replica_without_a_cluster_is_unknown_while_its_home_is_not_heard() {
     case.origin = Origin::Backup;
     assert_eq!(case.enter(2, &rows), AppHealth::Unknown);
     let row = case.member.log.app_rows(&Reading::present(&[]), None).0.remove(0);
-    assert_eq!(row.message.unwrap(), "replica a/app-0/web-0 has no known node, and its home is unreachable");
+    assert_eq!(
+        row.message.unwrap(),
+        "replica a/app-0/web-0 has no known node, and the hub or agent that manages its app is unreachable"
+    );
 }
 
 #[test]
 fn cluster_that_an_agent_has_asked_in_vain_needs_attention() {
     let mut case = Case::new();
     case.member.log.lose_sight(WallTime(2), &cluster_name(0), &[], Voice::Told);
-    assert_eq!(case.trouble(None).message, "cluster c-0 gives no answer to this member");
+    assert_eq!(case.trouble(None).message, "cluster c-0 is unreachable from here");
 }
 
 #[test]
@@ -258,7 +261,7 @@ fn silent_hub_comes_first_and_an_agent_says_whose_changes_it_lists() {
     assert!(case.member.summary_at(None).warnings.is_empty());
     case.member.log.set_hub(WallTime(4), "hub", Some(HubState { is_heard: false, since: WallTime(4) }));
     assert_eq!(case.trouble(None).cause, AttentionCause::HubSilent);
-    assert!(case.member.summary_at(None).warnings[0].starts_with("without a hub, the last changes"));
+    assert!(case.member.summary_at(None).warnings[0].starts_with("no hub is reachable"));
 }
 
 #[test]
