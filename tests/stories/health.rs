@@ -482,6 +482,13 @@ fn drain_that_times_out_names_its_cause() {
         let error = refusal.lines().find(|line| line.starts_with("error:")).unwrap();
         if error.contains("until a node can run the new copy (") { Ok(()) } else { Err(refusal) }
     });
+
+    stage.await_output(&["status"], "shop/web-0 blocks a drain");
+    stage.run(&["uncordon", "edge-1/node-1"]).ok();
+    until("the cancelled drain is no problem", || {
+        let status: Value = serde_json::from_str(&stage.run(&["status", "-o", "json"]).ok()).unwrap();
+        expect("status", &reasons(items(&status, "attention")), &Vec::new())
+    });
 }
 
 fn drain_expects_the_old_version_to_move_if_the_new_one_fits_nowhere() {

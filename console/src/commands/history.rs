@@ -229,7 +229,7 @@ fn trouble_with(versions: &[RevisionView], wanted: &RevisionView) -> Option<Stri
     let (generation, next) = later.find(|(_, next)| !is_like(&manifest, next))?;
     let repeated = earlier.iter().rfind(|it| manifest_of(it).is_some_and(|it| is_like(&it, &next)))?;
     Some(format!(
-        "may be faulty, since generation {generation} went back from it to the version of generation {}",
+        "was undone before: generation {generation} replaced it with the manifest of generation {}",
         repeated.generation
     ))
 }
@@ -359,7 +359,7 @@ spec:
         let [one, two] = ["replicas: 1", "replicas: 2"];
         let history = [("good", one), ("bad", one), ("good", one), ("good", two)];
         let refusal = rollback_after(&history, None).unwrap_err().to_text();
-        assert!(refusal.contains("generation 2 may be faulty"), "{refusal}");
+        assert!(refusal.contains("generation 2 was undone before"), "{refusal}");
         assert_eq!(rollback_after(&history, Some(2)).unwrap(), (2, placed("bad", two)));
         assert_eq!(
             rollback_after(&history[..3], None).unwrap().0,

@@ -6,7 +6,7 @@ mod agents;
 use clap::{Args, Subcommand};
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
-    AppHealth, AppView, CodecoApp, List, Placement, Problem, RolledBack, Rollout, RolloutPhase, RolloutView,
+    AppView, CodecoApp, List, Placement, Problem, RolledBack, Rollout, RolloutPhase, RolloutView,
     StatusReason, codes, rfc3339,
 };
 use serde::Serialize;
@@ -90,11 +90,11 @@ impl StatusArgs {
             app = fetch(session)?;
         }
         let verdict = verdict(&client, &app);
-        if verdict.is_ok() && app.health.is_some_and(|health| health != AppHealth::Well) {
+        let (ready, wanted) = app.ready_of_wanted();
+        if verdict.is_ok() && (ready < wanted || app.progressing().is_some()) {
             writeln!(
                 session.stderr,
-                "note: app/{name} is {}; --wait succeeds only once it is ready",
-                app.status()
+                "note: to wait until app/{name} is ready, and fail otherwise, add --wait"
             )?;
         }
         let printed = match self.output.yaml() {

@@ -200,7 +200,7 @@ fn replicas_left(replicas: &[ReplicaView]) -> String {
                 format!("node {cluster}/{node} and its cluster are"),
                 format!(
                     "If only the node is gone for good, run `codeco node forget {cluster}/{node}`; if the whole \
-                     cluster is, see `codeco cluster lost --help`"
+                     cluster is, run `codeco cluster forget {cluster}`"
                 ),
             ),
             (StatusReason::ClusterUnreachable, _) => (

@@ -283,7 +283,8 @@ fn every_node_answers_and_each_closed_port_has_its_reason() {
     let ports = web(&mut second)["service"]["ports"].as_array_mut().unwrap();
     ports.extend([json!({"port": 81, "nodePort": 22_022}), json!({"port": 82})]);
     let warnings = submit(&stage, &["apply", "--wait"], &second);
-    for expected in ["application shop also has the nodePort 30080/TCP", "open no port for 82/TCP"] {
+    for expected in ["application shop also has the nodePort 30080/TCP", "port 82/TCP will not be reachable"]
+    {
         assert!(warnings.contains(expected), "{warnings}");
     }
     for reason in

@@ -45,12 +45,12 @@ fn unopened_ports(spec: &AppSpec) -> Vec<String> {
     for service in &spec.services {
         for port in service.spec.exposed_ports(&service.name) {
             let why = match (port.kind(), port.node_port) {
-                (None, _) => "only TCP and UDP are carried there",
-                (_, None) => "give it a nodePort in service.ports",
+                (None, _) => "they forward only TCP and UDP",
+                (_, None) => "to open it, set its nodePort in service.ports",
                 (Some(_), Some(_)) => continue,
             };
             warnings.push(format!(
-                "service {}: nodes without Kubernetes open no port for {}/{}: {why}",
+                "service {}: port {}/{} will not be reachable from outside on this fleet's plain Linux nodes; {why}",
                 service.name, port.target, port.protocol
             ));
         }

@@ -86,8 +86,8 @@ impl MemberFleet {
                 return Err(refused(why, next));
             }
             Err(InspectError::Unreachable(why)) => {
-                let next = "only the leader can remove a node, so try again once `codeco get clusters` shows one; if most voters are \
-                            gone for good, first run `codeco electorate replace CLUSTER --with NODE`";
+                let next = "only the leader can remove a node, so try again once `codeco get clusters` shows one; if the node was the \
+                            leader and none is elected, let a remaining node lead with `codeco electorate replace CLUSTER --with NODE`";
                 let message = format!("the leader of cluster {cluster} {why}");
                 return Err(error(503, codes::NODE_UNREACHABLE, object, message, next));
             }

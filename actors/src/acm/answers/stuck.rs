@@ -51,8 +51,9 @@ fn node_finding(node: &NodeView) -> Option<CheckView> {
 
 fn cluster_finding(cluster: &ClusterView) -> Option<CheckView> {
     let (name, place) = (&cluster.name, format!("cluster/{}", cluster.name));
-    let replace_hint =
-        format!("if most of its voters are gone for good: `codeco electorate replace {name} --with NODE`");
+    let replace_hint = format!(
+        "if the missing nodes are gone for good, let a remaining node lead alone with `codeco electorate replace {name} --with NODE`"
+    );
     let (found, next) = match (cluster.status, cluster.term) {
         (ClusterStatus::Ready | ClusterStatus::Degraded, _) => {
             return maintenance_finding(&cluster.conditions, place);
@@ -71,10 +72,8 @@ fn cluster_finding(cluster: &ClusterView) -> Option<CheckView> {
             ),
         ),
         _ => (
-            "its leader is unreachable",
-            format!(
-                "check the site's power and network; {replace_hint}; if the whole cluster is gone: `codeco cluster forget {name}`"
-            ),
+            "too few of its nodes are reachable to elect a leader, or its leader has just failed",
+            format!("bring back the nodes that `codeco get nodes` shows as Unknown; {replace_hint}"),
         ),
     };
     Some(finding(place, "lead", Verdict::Failed, found.to_owned(), next))

@@ -114,12 +114,11 @@ fn step(reason: StatusReason) -> &'static str {
             "check the site's power and network; a site that has only lost its uplink keeps running"
         }
         R::NoLeader => {
-            "start the cluster's nodes that are down, or restore the network to them; a leader is elected within seconds \
-             once most voters are reachable"
+            "start the cluster's nodes that are down, or restore the network to them; a leader is then elected within \
+             seconds"
         }
         R::HomeUnreachable => {
-            "start that hub or agent again, or restore the network to it; `codeco describe` names it as the app's \
-             Home. Replicas normally keep running meanwhile"
+            "start that hub or agent again, or restore the network to it; replicas normally keep running meanwhile"
         }
         R::DrainBlocked => {
             "add or free a node that can run it, scale its service to 0, or cancel the drain with `codeco uncordon`. A \

@@ -175,9 +175,9 @@ fn unknown_clusters(scene: &Scene<'_>) -> Option<Attention> {
 }
 
 fn leaderless_clusters(scene: &Scene<'_>) -> Option<Attention> {
-    let next = "start the cluster's nodes that are down, or restore the network to them; a leader is elected within \
-                seconds once most voters are reachable. If they are gone for good, run `codeco electorate replace CLUSTER \
-                --with NODE`";
+    let next = "start the cluster's nodes that are down, or restore the network to them; a leader is then elected \
+                within seconds. If they are gone for good, let a remaining node lead alone with `codeco electorate replace \
+                CLUSTER --with NODE`";
     let has_no_lead = |state: &ClusterState| state.trouble == Some(ClusterTrouble::NoLead);
     let words = ["has no reachable leader", "have no reachable leader"];
     cluster_entry(scene, AttentionCause::NoLead, has_no_lead, words, next)

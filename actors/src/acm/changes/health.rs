@@ -282,7 +282,7 @@ impl<'a> Assessment<'a> {
             }
         }
         if self.circumstances.origin == Origin::Backup && self.is_rolling() && self.problems.is_empty() {
-            self.problems.push(problems::unreachable_home(&self.key));
+            self.problems.push(problems::unreachable_home(&self.key, view.home.as_deref()));
         }
         // No copy changes at the end of the last soak, so another home must be asked again.
         let Circumstances { origin, lineage, .. } = *self.circumstances;

@@ -254,9 +254,15 @@ pub(super) fn failed_run(key: &AppKey, row: &ReplicaView) -> Problem {
     about(row, StatusReason::JobFailed, format!("the last run of job {} failed", replica_name(key, row)))
 }
 
-pub(super) fn unreachable_home(key: &AppKey) -> Problem {
+/// `home` is the field of the application's view, in which the standby that has answered follows the home's name.
+pub(super) fn unreachable_home(key: &AppKey, home: Option<&str>) -> Problem {
+    let home = match home.and_then(|home| home.split(' ').next()) {
+        Some("hub") => "the hub",
+        Some(name) => name,
+        None => "the hub or agent",
+    };
     let message = format!(
-        "the state of app {} is not known, because the hub or agent that manages it is unreachable",
+        "the state of app {} is not known, because {home}, which manages it, is unreachable",
         app_name(key)
     );
     Problem::new(StatusReason::HomeUnreachable, message)

@@ -299,7 +299,7 @@ impl AppState {
     pub(in crate::acm) fn out_of_reach(&self, key: &AppKey, now: WallTime) -> Self {
         // A failed run stays, because no row may show it when the home answers again.
         let failed_runs = self.problems.iter().filter(|problem| problem.reason == StatusReason::JobFailed);
-        let problems = Problems::new(failed_runs.cloned().chain([unreachable_home(key)]).collect());
+        let problems = Problems::new(failed_runs.cloned().chain([unreachable_home(key, None)]).collect());
         let health =
             problems.iter().find_map(|problem| problem.reason.health()).unwrap_or(AppHealth::Unknown);
         Self { health, since: now, is_found: false, ready: 0, problems, ..self.clone() }

@@ -156,7 +156,7 @@ impl Workloads {
                     &replica,
                     EventType::Warning,
                     "BackOff",
-                    format!("container {container} has exited or failed to start, and restarts{when}; `codeco describe` shows the cause"),
+                    format!("container {container} has failed and restarts{when}; read its output with `codeco logs`"),
                 );
                 RuntimeFact::Starting
             }

@@ -14,6 +14,8 @@ fn spelled(word: &str, mut states: Vec<&'static str>) -> Result<&'static str, Ap
     let found =
         states.iter().chain(variant_names::<StatusReason>()).find(|name| name.eq_ignore_ascii_case(word));
     found.copied().ok_or_else(|| {
+        // The names that JSON has kept are accepted, but only their labels are shown anywhere.
+        states.retain(|state| !["Well", "Changing", "Short"].contains(state));
         states.sort_unstable();
         states.dedup();
         states.push("or a reason such as CrashLoop");

@@ -44,6 +44,7 @@ struct Known {
     first_seen: BootTime,
     /// A digest of its copies of each application.
     copies: Vec<(AppUid, u64)>,
+    is_draining: bool,
     /// Its copies that the log has from it alone, because this member is an agent and not their home.
     foreign_copies: Vec<ReplicaKey>,
 }
@@ -291,6 +292,11 @@ impl Places {
         effects.apps.extend(differing(&digests, &known.copies));
         effects.apps.extend(differing(&known.copies, &digests));
         known.copies = digests;
+        // A drain that is blocked, or cancelled, changes no copy.
+        let is_draining = fact.node.as_ref().is_some_and(|node| node.draining);
+        if std::mem::replace(&mut known.is_draining, is_draining) != is_draining {
+            effects.apps.extend(known.copies.iter().map(|(app, _)| *app));
+        }
         // Copies count as lost when their node's view is old, and neither its ageing nor its renewal is announced.
         let is_ageing = liveness == Some(Liveness::Suspect)
             || (liveness == Some(Liveness::Alive)
