@@ -30,7 +30,10 @@ const COMMANDS: &[(&[&str], &str)] = &[
     (&["set"], EDIT),
     (&["patch"], EDIT),
     (&["annotate"], EDIT),
-    (&["label"], "edit an app's labels with `codeco edit app/NAME`; a node's are set by its agent's --label"),
+    (
+        &["label"],
+        "to label an app, run `codeco edit app/NAME`; to label a node, restart its agent with --label KEY=VALUE",
+    ),
     (&["expose"], "add `service` to the manifest with `codeco edit app/NAME`"),
     (&["autoscale"], "add `placement.autoscale` to the manifest with `codeco edit app/NAME`"),
     (&["taint"], "keep work off a node with `codeco cordon NODE`"),
@@ -42,7 +45,7 @@ const COMMANDS: &[(&[&str], &str)] = &[
     (&["auth"], "`codeco token list` shows the roles of tokens"),
     (
         &["rollout", "pause"],
-        "limit a change with `rollout.waves`, or take it back with `codeco rollout undo`",
+        "a running rollout can only be reverted, with `codeco rollout undo`; to update in stages, set `placement.rollout.waves` in the manifest beforehand",
     ),
     (&["rollout", "resume"], "a stopped rollout continues after a fix, or after `codeco rollout restart`"),
 ];

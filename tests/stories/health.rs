@@ -436,6 +436,8 @@ fn unreachable_cluster_is_neither_forgotten_nor_ruled_out() {
     stage.fleet.wait_hub().unwrap();
     await_state(&stage, "shop", "ClusterUnreachable");
     assert!(stage.run(&["describe", "cluster/edge-2"]).ok().contains("Unknown"));
+    let logs = stage.run(&["logs", "shop/web-1"]).failed_with_exit_code(3);
+    assert!(logs.contains("may be running in cluster edge-2"), "{logs}");
     let doctor = stage.run(&["doctor"]);
     assert!(doctor.code == 1 && doctor.stdout.contains("cluster/edge-2"), "{doctor:?}");
     for (name, node) in [("waits", "edge-2/node-1"), ("misspelt", "edge-1/ndoe-1")] {
@@ -445,8 +447,11 @@ fn unreachable_cluster_is_neither_forgotten_nor_ruled_out() {
     let anywhere = scripts("anywhere", &[("web", SERVES, json!({}))], &anywhere);
     stage.run_with(&["apply", "-f", "-"], &anywhere.to_string()).ok();
     for name in ["waits", "anywhere"] {
-        let expected = format!("{name}/web-0 cannot be placed: cluster edge-2 has no reachable leader");
-        stage.await_output(&["status"], &expected);
+        stage.await_output(
+            &["describe", "app", name],
+            "cluster edge-2 might suit it, but has no reachable leader",
+        );
+        await_state(&stage, name, "Unschedulable");
     }
     await_state(&stage, "misspelt", "NoMatchingNode");
 

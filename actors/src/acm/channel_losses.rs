@@ -22,14 +22,21 @@ pub(super) fn checks(channels: &[TrafficView]) -> Vec<CheckView> {
 
 fn check(channel: &TrafficView, loss: &ChannelLossView) -> Option<CheckView> {
     let name = format!("{CHECK_PREFIX}{}/{}/{}", channel.namespace, channel.app, channel.name);
-    let found = format!("{} since {}: {}", loss.reason.label(), rfc3339(loss.lasting_since?), loss.detail);
+    let found = format!(
+        "traffic has been lost since {}: {} ({})",
+        rfc3339(loss.lasting_since?),
+        loss.detail,
+        loss.reason.label()
+    );
     let check = CheckView::new(name, Verdict::Warning, "looked at what it has refused or dropped", found);
     Some(check.with_fix(remedy(loss.reason)))
 }
 
 fn remedy(reason: LossReason) -> &'static str {
     match reason {
-        LossReason::NoEntrance => "stop the process that holds the channel's address",
+        LossReason::NoEntrance => {
+            "stop the program that listens on that port, or choose another port in the manifest"
+        }
         LossReason::Stranger => "give the caller a channel of its own, or stop it",
         LossReason::Unchecked => {
             "run the agent as root on Linux 5.13 with nftables and cgroup v2, or have the sender keep its socket open"
@@ -71,7 +78,7 @@ mod tests {
         let channel: TrafficView = serde_json::from_value(channel).unwrap();
         let [check] = &checks(std::slice::from_ref(&channel))[..] else { panic!("one check") };
         assert_eq!((check.check.as_str(), check.verdict), ("channel plant/line/data", Verdict::Warning));
-        assert_eq!(check.found, "socket_full since 1970-01-01T00:00:00.000Z: why");
+        assert_eq!(check.found, "traffic has been lost since 1970-01-01T00:00:00.000Z: why (socket_full)");
         let many = checks(&vec![channel; CHECKS_MAX + 2]);
         assert!(many[CHECKS_MAX - 1].found.ends_with("shows 2 more"));
     }

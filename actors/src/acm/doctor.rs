@@ -300,11 +300,8 @@ fn check_links(member: &Member) -> Vec<CheckView> {
     let links = NetworkMonitor::of(member).links(&member.name);
     let count = |status| links.iter().filter(|link| link.status == status).count();
     // Names at most eight peers whose link has this status.
-    let names_with = |status| {
-        let names: Vec<&str> =
-            links.iter().filter(|link| link.status == status).map(|link| &*link.to).take(8).collect();
-        names.join(", ")
-    };
+    let broken = links.iter().filter(|link| matches!(link.status, LinkStatus::Silent | LinkStatus::Down));
+    let broken: Vec<&str> = broken.map(|link| &*link.to).take(8).collect();
     let (up, silent, down) = (count(LinkStatus::Up), count(LinkStatus::Silent), count(LinkStatus::Down));
     let method = "looked at the links that NetMA measures";
     // Fails if no link is up and at least one is broken.
@@ -315,14 +312,10 @@ fn check_links(member: &Member) -> Vec<CheckView> {
     };
     let found = match verdict {
         Verdict::Ok => format!("{up} up"),
-        _ => format!(
-            "{up} up; unreachable: {}; down: {}",
-            or_none(&names_with(LinkStatus::Silent)),
-            or_none(&names_with(LinkStatus::Down))
-        ),
+        _ => format!("{up} of its connections work, but it cannot reach {}", broken.join(", ")),
     };
     let mut checks = vec![CheckView::new("links", verdict, method, found).with_fix(
-        "check those members: `codeco get nodes`; if none answers, check this member's own network",
+        "start whatever is named here if it is down (`codeco status` shows that); otherwise check the network to it",
     )];
     if let Some(mtu) = links.iter().filter_map(|link| link.mtu).min() {
         let (verdict, found) = if mtu <= MTU_MIN {
@@ -341,10 +334,6 @@ fn check_links(member: &Member) -> Vec<CheckView> {
         );
     }
     checks
-}
-
-fn or_none(names: &str) -> &str {
-    if names.is_empty() { "none" } else { names }
 }
 
 fn check_certificate(expires: WallTime, now: WallTime) -> CheckView {

@@ -6,8 +6,7 @@ use codeco_placement::home::HomeNote;
 use codeco_protocol::api::EventType;
 use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace};
 
-const FAILED_VERSION_ADVICE: &str =
-    "`codeco describe app` lists the events of its replicas, which have the cause";
+const FAILED_VERSION_ADVICE: &str = "`codeco describe` on the app shows why";
 
 /// Records the event of a note. Steps that another event tells of go to the debug log.
 pub(super) fn record_home_note(member: &Member, note: HomeNote) {
@@ -200,7 +199,7 @@ pub(super) fn record_home_note(member: &Member, note: HomeNote) {
             member.record_about(&id, Warning, "FollowingBraked", message);
         }
         HomeNote::CannotMigrate(id, why) => {
-            let message = format!("it runs where it is, and no other cluster can take it now: {why}");
+            let message = format!("it keeps running, but its replacement fits nowhere: {why}");
             member.record_about(&id, Warning, "Unplaceable", message);
         }
     }

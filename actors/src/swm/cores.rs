@@ -304,7 +304,7 @@ fn ledger_note(member: &Member, note: LedgerNote) -> NewEvent {
         LedgerNote::LeaseEnded => (
             EventType::Warning,
             "LeaseEnded",
-            "no leader has answered in time: replicas that need a lease are stopped, all others run on"
+            "the node has lost contact with its cluster's leader, so it has stopped any replicas that must never run twice (partitionPolicy: fence) until contact returns; check the cluster's other nodes and their network"
                 .into(),
         ),
     };

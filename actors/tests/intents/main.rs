@@ -138,7 +138,7 @@ fn failure_tolerance_is_a_preference_but_spread_is_a_limit() {
     assert_eq!(fleet.places("b", "t").len(), 2);
     let why = fleet.waiting("b", "t").unwrap();
     assert!(why.contains("spread: node has 1 of at most 1 copies"), "{why}");
-    assert!(why.contains("it would fit with a spread above 1"), "{why}");
+    assert!(why.contains("it would fit if `placement.spread` allowed more than 1 replica"), "{why}");
 }
 
 #[test]
@@ -194,7 +194,9 @@ fn selectors_filter_and_name_the_missing_label() {
     let spec = "placement: {clusterSelector: {site: b}, nodeSelector: {disk: ssd}}";
     fleet.apply(&manifest("a", spec, &[("s", "100m", "")]));
     assert_eq!(fleet.places("a", "s"), ["c2/n2"]);
-    assert!(filters(&fleet, "s", DecidedBy::Cluster).contains("cluster label site=b is missing"));
+    assert!(
+        filters(&fleet, "s", DecidedBy::Cluster).contains("the manifest's clusterSelector asks for site=b")
+    );
     assert!(filters(&fleet, "s", DecidedBy::Node).contains("label disk=ssd is missing"));
 }
 
@@ -465,7 +467,7 @@ fn infeasible_manifests_are_explained() {
         (
             "placement: {clusterSelector: {tier: cloud}}",
             "1",
-            "1 candidate: 1 (cluster c1): cluster label tier=cloud is missing",
+            "1 candidate: 1 (cluster c1): the manifest's clusterSelector asks for tier=cloud",
         ),
         ("placement: {residency: [jp]}", "1", "it is in eu, allowed is jp; it would fit in region jp"),
         (
@@ -491,7 +493,7 @@ fn infeasible_manifests_are_explained() {
         (
             "placement: {replicas: 5, spread: {maxPerNode: 1}}",
             "100m",
-            "spread: node has 1 of at most 1 copies; it would fit with a spread above 1",
+            "spread: node has 1 of at most 1 copies; it would fit if `placement.spread` allowed more than 1 replica",
         ),
         (
             "placement: {replicas: 2, spread: {maxPerZone: 1}}",
@@ -501,7 +503,7 @@ fn infeasible_manifests_are_explained() {
         (
             "placement: {replicas: 3, spread: {maxPerCluster: 2}}",
             "100m",
-            "cluster has 2 of at most 2 copies; it would fit with a spread above 2",
+            "cluster has 2 of at most 2 copies; it would fit if `placement.spread` allowed more than 2 replicas",
         ),
     ];
     for (spec, cpu, expected) in cases {

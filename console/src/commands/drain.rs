@@ -261,7 +261,7 @@ fn source_warnings(replicas: &[ReplicaView], apps: &[AppView], target: &Maintena
 /// Adds the reason why the first of the `remaining` replicas stays, and its application's worst problem.
 fn with_first_blocker(client: &Client, remaining: &[ReplicaView], mut failure: Failure) -> Failure {
     let first = &remaining[..remaining.len().min(1)];
-    let mut next = "`codeco explain app/NAME` says what a replica waits for".to_owned();
+    let mut next = "`codeco status` shows what holds it up".to_owned();
     for row in first.iter().filter(|row| !row.message.is_empty()) {
         failure.body.message += &format!(". {}: {}", names(first), row.message);
     }

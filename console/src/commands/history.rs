@@ -310,7 +310,7 @@ spec:
         for left in &versions[1..3] {
             let trouble = trouble_with(&versions, left).unwrap();
             assert!(
-                trouble.ends_with("generation 4 went back from it to the version of generation 1"),
+                trouble.ends_with("generation 4 replaced it with the manifest of generation 1"),
                 "{trouble}"
             );
         }

@@ -273,6 +273,9 @@ pub(super) fn readiness(
             let awaited_source = app.progressing().filter(|it| it.reason == "AwaitsSource");
             let why = awaited_source.map_or(why, |it| it.message.clone());
             let (ready, wanted) = app.ready_of_wanted();
+            if ready >= wanted.max(1) && app.observed_generation > 0 && app.observed_generation < generation {
+                return State::Pending(format!("is still serving, but its update has not finished; {why}"));
+            }
             State::Pending(format!("has {ready} of {wanted} replicas ready; {why}"))
         }
         Readiness::JobRuns(job) => State::Pending(format!("waits for the end of {job}")),

@@ -353,7 +353,7 @@ impl Init<'_> {
     fn watch_storage(&mut self, now: BootTime) {
         let Some(why) = self.storage.as_mut().and_then(|storage| storage.tick(now)) else { return };
         self.storage = None;
-        log_aside(format!("{why}; it is ended"));
+        log_aside(format!("{why}; the container is being stopped"));
         // An earlier guard only starts this container again, with a fresh root.
         if std::env::var_os(ENV_INIT_MAY_EVICT).is_some() {
             self.guard.send(&Report::Evicted(why.clone()));
@@ -363,7 +363,7 @@ impl Init<'_> {
 
     /// Stops the program without an order, and kills it after `grace`.
     fn end_for(&mut self, why: &str, now: BootTime, grace: Micros) {
-        self.guard.send(&Report::Unready(format!("{why}; it is ended")));
+        self.guard.send(&Report::Unready(format!("{why}; the container is being stopped")));
         self.unhealthy_until = Some(now + grace);
         self.stop_cause = Some(format!("it was stopped because {why}"));
         self.begin_stop(now, grace);

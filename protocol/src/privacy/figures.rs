@@ -14,8 +14,6 @@ const COUNTED: [&str; 13] = [
 ];
 /// A whole number before one of these phrases, and then a count, is a part of that count.
 const PART_OF: [&[&str]; 2] = [&["of"], &["of", "at", "most"]];
-/// A whole number after this phrase is the limit in a manifest.
-const SPREAD: [&str; 2] = ["spread", "above"];
 
 fn bare(word: &str) -> &str {
     word.trim_matches(|c: char| !c.is_alphanumeric())
@@ -39,7 +37,7 @@ pub fn without_figures(text: &str) -> String {
             .any(|phrase| words[index + 1..].starts_with(phrase) && is_count(index + 1 + phrase.len()))
     };
     let reduce = |(index, word): (usize, &&str)| {
-        let is_named = is_among(&IDENTIFIED, index.checked_sub(1)) || words[..index].ends_with(&SPREAD);
+        let is_named = is_among(&IDENTIFIED, index.checked_sub(1));
         // A refusal counts the nodes of each reason so, as in `2× node is cordoned`.
         let is_tally = word.ends_with('×');
         if is_whole(word) && (is_named || is_tally || is_count(index) || is_part_of_count(index)) {
@@ -75,8 +73,8 @@ mod tests {
                 "3 nodes: 2 have less than # memory free (largest free: # on edge-1/node-2).",
             ),
             (
-                "node has 1 of at most 1 copies; it would fit with a spread above 1",
-                "node has 1 of at most 1 copies; it would fit with a spread above 1",
+                "node has 1 of at most 1 copies; it would fit if `placement.spread` allowed more than 1 replica",
+                "node has 1 of at most 1 copies; it would fit if `placement.spread` allowed more than 1 replica",
             ),
             ("2 of 3 nodes use 5 of 8 cores, 7 of", "2 of 3 nodes use # of # cores, # of"),
             ("2× not enough cpu: 3 free; 1.5× more", "2× not enough cpu: # free; #× more"),

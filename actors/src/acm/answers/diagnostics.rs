@@ -255,7 +255,9 @@ impl MemberFleet {
 /// Returns the finding that some clusters were not asked. `found` names them.
 fn unasked_clusters_check(found: String) -> CheckView {
     let check = CheckView::new("answer", Verdict::Warning, "looked for a way to ask their nodes", found)
-        .with_fix("`codeco doctor --cluster NAME` asks an agent there; a hub asks all");
+        .with_fix(
+            "start the hub again to check all clusters, or check one with `codeco doctor --cluster NAME`",
+        );
     CheckView { member: "clusters".to_owned(), ..check }
 }
 

@@ -73,7 +73,7 @@ impl MemberFleet {
         }
         if !self.member.shared_state.own.is_hub() && filter.cluster.is_none() && filter.node.is_none() {
             warnings
-                .push("an agent answers, so the events that a hub has recorded are not included".to_owned());
+                .push("this list comes from an agent, so it lacks the hub's events; `codeco status` shows whether the hub is reachable".to_owned());
         }
         // An event may name a member by its identity; show the display name instead.
         let names = self.member_names();

@@ -257,7 +257,7 @@ impl MemberFleet {
         let mut names: Vec<&str> = others.iter().map(|node| node.cluster.as_str()).collect();
         names.dedup();
         (!names.is_empty()).then(|| {
-            format!("{} unknown without a hub: nodes show this only to their own cluster; name one with --cluster", clusters_are(&names))
+            format!("{} not shown, because no hub is reachable and an agent sees only its own cluster; ask for one with --cluster", clusters_are(&names))
         })
     }
 

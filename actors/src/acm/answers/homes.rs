@@ -223,8 +223,8 @@ impl MemberFleet {
             .and_then(|view| crate::acm::access::api_address(&view))
             .map_or_else(String::new, |api| format!("{HOME_API}https://{api}"));
         let message = format!(
-            "app {namespace}/{name} is managed by another member, {home_name}{api}; only that one can change it \
-             or show its history"
+            "app {namespace}/{name} is managed by {home_name}{api}; it can be changed, and its history read, \
+             only there"
         );
         let next = match cluster {
             _ if !is_reachable => format!(

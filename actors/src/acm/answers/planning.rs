@@ -145,9 +145,15 @@ impl MemberFleet {
         let mut warnings = self.idle_warnings(app, &plan).await?;
         for replica in plan.replicas.iter().filter(|r| r.action == PlannedAction::Wait) {
             let is_open = replica.obstacle == Some(StatusReason::Scheduling);
-            let verdict =
-                if is_open { "no node is known yet that can take it" } else { "no node can take it now" };
-            let sentence = format!("service {}: {verdict}: {}", replica.service, replica.reason);
+            let sentence = if is_open {
+                format!(
+                    "service {}: not every cluster answered in time to check that it fits; `codeco status` will report \
+                     it if it does not",
+                    replica.service
+                )
+            } else {
+                format!("service {}: no node can take it now: {}", replica.service, replica.reason)
+            };
             if plan.changes && replica.obstacle == Some(StatusReason::LinkFull) {
                 let next = "lower the channel's bandwidth, make it BESTEFFORT, or free the link; nothing was changed";
                 return Err(error(409, codes::LINK_FULL, Some(format!("app/{}", plan.app)), sentence, next));

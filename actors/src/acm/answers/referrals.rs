@@ -186,7 +186,7 @@ mod tests {
         let cluster: ClusterName = "edge-1".parse().unwrap();
         let survey = Survey { unknown: [(cluster.clone(), NoReport::NoRoute)].into(), ..Survey::default() };
         let body = refer_if_unknown(&survey, &cluster).unwrap_err().body;
-        assert!(body.message.ends_with("no agent that could be asked has a connection there"), "{body:?}");
+        assert!(body.message.ends_with("no other cluster has a connection there"), "{body:?}");
         assert!(body.ask_at.is_some_and(|to| to.cluster == cluster && to.agent.is_none()));
         assert!(refer_if_unknown(&survey, &"edge-2".parse().unwrap()).is_ok());
     }

@@ -129,7 +129,7 @@ fn mark_unasked_cluster(unasked: Option<&ClusterName>, row: &mut ReplicaView) {
         && matches!(row.reason, Some(StatusReason::NoMatchingNode | StatusReason::Unschedulable))
     {
         row.reason = Some(StatusReason::Unschedulable);
-        row.message = join(&format!("cluster {cluster} has no reachable leader"), &row.message);
+        row.message += &format!("; cluster {cluster} might suit it, but has no reachable leader");
     }
 }
 
@@ -334,6 +334,9 @@ fn main_row(
     if mandate.recalling {
         row.phase = ReplicaPhase::Stopping;
         row.message = format!("waiting for cluster {} to stop it", mandate.cluster);
+        if snapshot.unreachable.contains(&mandate.cluster) {
+            row.reason = Some(StatusReason::ClusterUnreachable);
+        }
     } else if let Some((generation, node, token)) = &mandate.accepted {
         row.generation = mandate.node().map(|_| *generation);
         row.resources = row

@@ -79,8 +79,21 @@ impl MemberFleet {
             if let Some(mandate) = mandate {
                 self.ensure_reported(&mandate.cluster).await?;
             }
+            let is_unreachable =
+                |cluster: &_| found.is_some_and(|snapshot| snapshot.unreachable.contains(cluster));
+            let unreachable_cluster =
+                mandate.map(|mandate| &mandate.cluster).filter(|it| is_unreachable(*it));
             let cause = found.and_then(|snapshot| cause_of_absence(&snapshot.app, &replica));
-            let mut refusal = not_found(format!("{object} is not running on any node"));
+            let mut refusal = not_found(match unreachable_cluster {
+                Some(cluster) => {
+                    format!("{object} may be running in cluster {cluster}, which is unreachable")
+                }
+                None => format!("{object} is not running on any node"),
+            });
+            if let Some(cluster) = unreachable_cluster {
+                refusal.body.next =
+                    Some(format!("try again when it is back; see `codeco describe cluster/{cluster}`"));
+            }
             if let Some(cause) = cause {
                 refusal.body.message += &format!(", because it cannot be placed: {cause}");
                 refusal.body.next = Some("fix that cause; `codeco status` has the next step".to_owned());

@@ -38,9 +38,10 @@ fn maintenance_finding(conditions: &[Condition], place: String) -> Option<CheckV
     let maintenance =
         conditions.iter().find(|condition| matches!(condition.kind.as_str(), "Cordoned" | "Draining"))?;
     let next = if maintenance.reason == CORDONED_IN_KUBERNETES {
-        "to let it take work again: `kubectl uncordon` in its cluster".to_owned()
+        "it takes no new replicas; when its maintenance is over, run `kubectl uncordon` in its cluster"
+            .to_owned()
     } else {
-        format!("to let it take work again: `codeco uncordon {place}`")
+        format!("it takes no new replicas; when its maintenance is over, run `codeco uncordon {place}`")
     };
     Some(finding(place, "upkeep", Verdict::Warning, maintenance.kind.to_lowercase(), next))
 }

@@ -40,7 +40,7 @@ const NAMED_MAX: usize = 20;
 /// The reason why a cluster has no report.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(super) enum NoReport {
-    #[error("no agent that could be asked has a connection there")]
+    #[error("no other cluster has a connection there")]
     NoRoute,
     #[error("an agent asks only the {CLUSTERS_MAX} nearest clusters, and the fleet may have more")]
     TooFar,
@@ -98,7 +98,7 @@ impl Survey {
             }
         }
         let warning = |(why, names): (&NoReport, Vec<&str>)| {
-            format!("{} unknown without a hub: {why}", clusters_are(&names))
+            format!("{} not shown, because no hub is reachable and {why}", clusters_are(&names))
         };
         by_reason.into_iter().map(warning).collect()
     }
@@ -355,7 +355,9 @@ mod tests {
         assert_eq!(survey.sites[&name(4)].route.len(), 8, "it is reached from the other side");
         assert_eq!(
             survey.warnings(None),
-            ["cluster c-003 is unknown without a hub: no answer came from there: it is off"]
+            [
+                "cluster c-003 is not shown, because no hub is reachable and no answer came from there: it is off"
+            ]
         );
         assert!(survey.warnings(Some(&name(4))).is_empty());
     }

@@ -84,10 +84,10 @@ fn step(reason: StatusReason) -> &'static str {
              check its port and path"
         }
         R::NodeUnreachable => {
-            "check the node's power, network and agent, or remove it with `codeco node forget` if it is gone for \
-             good. The replica moves only if its cluster has a leader and another node suits it"
+            "check the node's power, network and agent, or remove the node with `codeco node forget` if it is gone \
+             for good"
         }
-        R::NotReported => "check the node's agent with `codeco doctor`",
+        R::NotReported => "check that the node is up and that its agent runs",
         R::StillStopping => {
             "check that the container exits on SIGTERM, and that its node and cluster are reachable"
         }
@@ -104,7 +104,7 @@ fn step(reason: StatusReason) -> &'static str {
              correct its selectors or add a node"
         }
         R::NoMatchingNode => {
-            "correct the selectors, host ports or other requirements in its manifest, or label a node to match them"
+            "correct the selectors, host ports or other requirements in its manifest, or give a node the missing label"
         }
         R::SourceLost | R::SourceUnknown => {
             "check the device or stream; the replica recovers when its source is back"
@@ -121,8 +121,8 @@ fn step(reason: StatusReason) -> &'static str {
             "start that hub or agent again, or restore the network to it; replicas normally keep running meanwhile"
         }
         R::DrainBlocked => {
-            "add or free a node that can run it, scale its service to 0, or cancel the drain with `codeco uncordon`. A \
-             replica with local data leaves its cluster only with `dataPolicy: leaveBehind`"
+            "add or free a node that can run it, scale its service to 0, or cancel the drain with `codeco uncordon`. To move a \
+             replica without its volumes' data, set `dataPolicy: leaveBehind`"
         }
         R::ReplacementBlocked => {
             "allow a short outage by raising `placement.disruptionBudget.maxUnavailable`, or add a node on which the \
@@ -147,8 +147,8 @@ fn step(reason: StatusReason) -> &'static str {
         | R::NextCopyStarting
         | R::ReportedByLeader
         | R::Other => {
-            "see why each cluster and node is ruled out. Restore any that is unreachable, or else change the manifest or \
-             the nodes; placement is retried automatically"
+            "change the manifest, or the clusters and nodes, so that one of them suits it; placement is retried \
+             automatically"
         }
     }
 }
@@ -189,7 +189,9 @@ pub(super) fn advise(
     };
     let next = match (problem.reason, &state.home) {
         (StatusReason::RolloutStopped, Some(_)) => {
-            format!("{next}. A change needs the app's home to be reachable")
+            format!(
+                "{next}. Either needs the hub or agent that manages the app, so start that first if it is down"
+            )
         }
         _ => next,
     };

@@ -167,7 +167,7 @@ fn silent_clusters(scene: &Scene<'_>) -> Option<Attention> {
 
 /// Returns the entry for the clusters that an agent has asked in vain.
 fn unknown_clusters(scene: &Scene<'_>) -> Option<Attention> {
-    let next = "ask that site with `--agent CLUSTER`, or check its power and network; a site that has only lost its \
+    let next = "try it directly with `codeco status --agent CLUSTER`, or check its power and network; a site that has only lost its \
                 uplink keeps running";
     let is_unknown = |state: &ClusterState| state.health == ClusterHealth::Unknown;
     let words = ["is unreachable from here", "are unreachable from here"];
@@ -232,7 +232,7 @@ fn nodes(scene: &Scene<'_>) -> Vec<Attention> {
         |state| !state.is_starting && !matches!(state.status, NodeStatus::Ready | NodeStatus::Unknown),
         node_trouble,
         "are not ready",
-        "fix any problem of its cluster first; otherwise read the node's conditions, and run `codeco doctor`",
+        "start any nodes of its cluster that are down; otherwise read this node's conditions, and run `codeco doctor`",
     );
     let expiring = group(
         AttentionCause::CertificatesExpiring,
@@ -252,8 +252,8 @@ fn silent_hubs(scene: &Scene<'_>) -> Option<Attention> {
     } else {
         format!("{} hubs are unreachable", rows.len())
     };
-    let next = "start the hub again, or check the network to it; meanwhile the clusters keep running and deciding, but \
-                its applications cannot be changed";
+    let next = "start the hub again, or check the network to it; meanwhile replicas keep running and fail over \
+                within their clusters, but apps that were applied through the hub cannot be changed";
     let words = Words { message, next: next.to_owned(), command: None };
     Some(entry(AttentionCause::HubSilent, &rows, |state| Some(state.since), words))
 }

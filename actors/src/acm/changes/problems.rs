@@ -181,7 +181,7 @@ fn predicate(reason: StatusReason, row: &ReplicaView) -> String {
         R::ImageUnavailable => "cannot pull its image".into(),
         R::CannotStart => "cannot start".into(),
         R::NodeUnreachable => format!("was on {node}, which is unreachable"),
-        R::NotReported => format!("is not reported by {node}"),
+        R::NotReported => format!("may not be running, because {node} has sent no status for it"),
         R::StillStopping => "is taking too long to stop".into(),
         R::WaitingForData => "can only start on the node that has its data".into(),
         R::ServiceNameTaken => "cannot be placed, because another app has a Service of the same name".into(),
@@ -195,7 +195,7 @@ fn predicate(reason: StatusReason, row: &ReplicaView) -> String {
         R::ClusterUnreachable => format!("may still be running, but {cluster} is unreachable"),
         R::NoLeader => format!("may still be running, but {cluster} has no reachable leader"),
         R::HomeUnreachable => {
-            "has no known node, and the hub or agent that manages its app is unreachable".into()
+            "is not known to run anywhere, and the hub or agent that places it is unreachable".into()
         }
         R::SourceUnknown => "is running, but the state of its source is not known".into(),
         R::DrainBlocked => format!("blocks a drain, because no other node can take it over from {node}"),
@@ -218,7 +218,9 @@ pub(super) fn of_replicas(key: &AppKey, reason: StatusReason, rows: &[&ReplicaVi
             Problem { detail: first.without_source.as_deref().and_then(evidence), ..problem }
         }
         // The row's message would repeat the sentence, with an age that is soon outdated.
-        _ if reason == StatusReason::NodeUnreachable || reason.health() == Some(AppHealth::Unknown) => {
+        _ if matches!(reason, StatusReason::NodeUnreachable | StatusReason::NotReported)
+            || reason.health() == Some(AppHealth::Unknown) =>
+        {
             Problem { detail: None, ..problem }
         }
         _ => problem,

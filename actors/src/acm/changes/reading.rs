@@ -173,8 +173,8 @@ impl ChangeLog {
         let mut warnings = self.warnings_about(at, &[&self.clusters, &self.nodes, &self.apps]);
         if !self.keeper.is_hub && self.hubs.rows_at(at).iter().all(|row| !row.state.is_heard) {
             warnings.push(format!(
-                "no hub is reachable, so the last changes come from agent {} and may lack those of other clusters; \
-                 `codeco get changes` asks them too",
+                "no hub is reachable, so \"Last changes\" shows only what node {} has seen; `codeco get changes` covers \
+                 all reachable clusters",
                 self.keeper.name
             ));
         }

@@ -153,7 +153,7 @@ impl Home {
         // In a large fleet one roll call fills what a shell has in flight, so they take turns.
         let is_wide = is_roll_call && self.is_fleet_large();
         if is_wide && self.rounds().any(|(_, round)| round.asked.len() > SMALL_FLEET_MAX) {
-            let reason = "its home has just started, and asks the clusters about one application at a time";
+            let reason = "its hub or agent has just started, and first checks which applications already run";
             blocked.extend(
                 wanted.drain(..).map(|key| (key, Unplaced::new(StatusReason::Scheduling, reason), recheck)),
             );

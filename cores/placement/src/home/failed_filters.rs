@@ -21,7 +21,7 @@ pub(super) const DRAINED: &str = "cluster is being drained";
 pub(super) const LEFT_OUT: &str = "an override gives this cluster 0 replicas";
 
 pub(super) fn label_missing((key, value): &(String, String)) -> String {
-    format!("cluster label {key}={value} is missing")
+    format!("the manifest's clusterSelector asks for {key}={value}")
 }
 
 pub(super) fn data_elsewhere(cluster: &ClusterName) -> String {

@@ -95,7 +95,7 @@ impl Home {
         let silent =
             clusters.find(|name| !has_answered(name) && lost.iter().all(|held| held.cluster != **name))?;
         Some(format!(
-            "its home has just started, and waits up to {ROLL_CALL_MAX} for cluster {silent} to say whether it runs there"
+            "its hub or agent has just started, and waits up to {ROLL_CALL_MAX} for cluster {silent} to report whether it already runs there"
         ))
     }
 }

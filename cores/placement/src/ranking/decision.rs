@@ -93,7 +93,7 @@ impl Absence {
         match self {
             Self::Unreachable => "its leader cannot be reached",
             Self::NotAsked => "not in this round's sample",
-            Self::Late => "did not bid in time",
+            Self::Late => "it has not answered yet, and is retried automatically",
         }
     }
 }

@@ -231,7 +231,12 @@ fn remedies_of_demands(reasons: &[(String, FilterReason)]) -> Vec<String> {
                 let flag = if field == "securityClass" { "--security" } else { "--compliance" };
                 format!("on a node that declares {wanted} (agent option {flag}), or with a lower {field}")
             }
-            FilterReason::Spread { max, .. } => format!("with a spread above {max}"),
+            FilterReason::Spread { max: 1, .. } => {
+                "if `placement.spread` allowed more than 1 replica".to_owned()
+            }
+            FilterReason::Spread { max, .. } => {
+                format!("if `placement.spread` allowed more than {max} replicas")
+            }
             FilterReason::Power { draws: None, .. } => {
                 format!("if {name} declared its power (agent option --power-watts)")
             }
@@ -335,7 +340,10 @@ mod tests {
         for (reason, remedy) in [
             (level("securityClass"), "--security"),
             (level("complianceClass"), "--compliance"),
-            (FilterReason::Spread { place: "node".into(), present: 3, max: 2 }, "spread above 2"),
+            (
+                FilterReason::Spread { place: "node".into(), present: 3, max: 2 },
+                "allowed more than 2 replicas",
+            ),
             (power(None), "--power-watts"),
             (power(Some(MilliWatts(3_000))), "appEnergyLimit that gives it 3.0 W"),
             (delay(Some(Micros(7_000))), "maxDelay of channel c of 7.0 ms"),

@@ -405,9 +405,10 @@ impl Replica {
             None => EndCause::Finished,
             Some((index, exit)) => {
                 let is_limited = self.workload.spec.backoff_limit().is_some();
-                let rule = if is_limited { "backoffLimit" } else { "restart policy" };
+                let rule =
+                    if is_limited { "backoffLimit is reached" } else { "restartPolicy forbids a retry" };
                 EndCause::Failed(format!(
-                    "container {:?} ended with {exit} and its {rule} does not start it again; see its log",
+                    "container {:?} ended with {exit}, and its {rule}",
                     self.name(index)
                 ))
             }

@@ -23,10 +23,12 @@ pub(super) fn container_to_retry(pod: &Pod, workload: &Workload) -> Option<(Stri
 /// Explains the failure of a pod by its container, in the words of the runtime `process`.
 pub(super) fn failure_of(pod: &Pod, workload: &Workload) -> Option<String> {
     let (container, exit) = container_to_restart(pod, RestartPolicy::OnFailure)?;
-    let rule = if workload.spec.backoff_limit().is_some() { "backoffLimit" } else { "restart policy" };
-    Some(format!(
-        "container {container:?} ended with {exit} and its {rule} does not start it again; see its log"
-    ))
+    let rule = if workload.spec.backoff_limit().is_some() {
+        "backoffLimit is reached"
+    } else {
+        "restartPolicy forbids a retry"
+    };
+    Some(format!("container {container:?} ended with {exit}, and its {rule}"))
 }
 
 /// The pod of a run, as channels know it.

@@ -52,7 +52,7 @@ fn records() -> [DecisionView; 2] {
         scored("east", 0.1, 1.0),
         scored("west", 0.5, 1.0),
         rejected("north", Standing::NotAsked, &["not in this round's sample"]),
-        rejected("south", Standing::Silent, &["did not bid in time"]),
+        rejected("south", Standing::Silent, &["it has not answered yet, and is retried automatically"]),
     ];
     let nodes = vec![
         scored("east/a", 0.1, 2.0),

@@ -45,7 +45,7 @@ impl Member {
         let observer = self.full_name();
         let message = if liveness == Liveness::Dead {
             format!(
-                "{change}: it no longer answers {observer}; check its machine, its network and its process"
+                "{change} or unreachable: it no longer answers {observer}; check its machine and the network between them"
             )
         } else {
             format!("{change}, as seen from {observer}")

@@ -195,7 +195,7 @@ fn replica_without_a_cluster_is_unknown_while_its_home_is_not_heard() {
     let row = case.member.log.app_rows(&Reading::present(&[]), None).0.remove(0);
     assert_eq!(
         row.message.unwrap(),
-        "replica a/app-0/web-0 has no known node, and the hub or agent that manages its app is unreachable"
+        "replica a/app-0/web-0 is not known to run anywhere, and the hub or agent that places it is unreachable"
     );
 }
 
@@ -248,7 +248,7 @@ fn member_that_is_not_the_home_says_that_a_rollback_needs_it() {
         let is_elsewhere = home.is_some();
         let state = AppState { home, ..case.judge(2, &[replica(P::Failed)]) };
         case.member.log.set_app(WallTime(2), &app_key("a", 0), Some(state), Voice::Told, None);
-        assert_eq!(case.trouble(None).next.contains("home to be reachable"), is_elsewhere);
+        assert_eq!(case.trouble(None).next.contains("that manages the app"), is_elsewhere);
     }
 }
 

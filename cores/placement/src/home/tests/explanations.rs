@@ -12,7 +12,7 @@ use crate::home::failed_filters::{DRAINED, LEFT_OUT};
 use crate::lead::cause_words;
 use crate::ranking::decision::{Absence, Decision};
 
-const LABEL_MISSING: &str = "cluster label tier=edge is missing";
+const LABEL_MISSING: &str = "the manifest's clusterSelector asks for tier=edge";
 
 fn other(reason: &str) -> FilterReason {
     FilterReason::Other(reason.to_owned())

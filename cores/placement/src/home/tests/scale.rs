@@ -276,7 +276,7 @@ fn application_that_fits_one_cluster_in_a_thousand_is_placed_in_its_first_round(
         .waiting
         .clone()
         .map(|it| it.message);
-    assert!(waiting.unwrap().contains("cluster label site=none is missing"));
+    assert!(waiting.unwrap().contains("the manifest's clusterSelector asks for site=none"));
     assert!(fleet.home.is_searching());
 }
 

@@ -122,7 +122,12 @@ impl Settings {
     fn admit(&self, entry: &NodePort, table: &[NodePort]) -> Result<(FlowKind, u16), String> {
         let NodePort { service, port, is_taken } = entry;
         let kind = port.kind().ok_or("only Kubernetes carries this protocol")?;
-        let number = port.node_port.ok_or_else(|| format!("port {} has no nodePort", port.target))?;
+        let number = port.node_port.ok_or_else(|| {
+            format!(
+                "port {} has no nodePort, so outside clients cannot reach it; set one in service.ports",
+                port.target
+            )
+        })?;
         let range = self.range.as_ref().ok_or("the agent has --node-ports none")?;
         if !range.contains(&number) {
             return Err(format!("it is outside the agent's --node-ports {}-{}", range.start(), range.end()));
