@@ -172,7 +172,7 @@ fn without_a_hub_every_site_is_asked_or_shown_as_unknown() {
     });
     // Nodes show their links only to their own cluster, so the command must ask there.
     let links = list_at_agent(&stage, "links").unwrap();
-    assert!(links["warnings"].to_string().contains("cluster edge-2 is unknown"), "{links:#}");
+    assert!(links["warnings"].to_string().contains("cluster edge-2 is not shown"), "{links:#}");
     stage.await_output(&["get", "links", "--cluster", "edge-2"], "edge-2/node-2");
 
     for index in 0..NODES.len() {
@@ -193,7 +193,7 @@ fn without_a_hub_every_site_is_asked_or_shown_as_unknown() {
         let replicas = list_at_agent(&stage, "replicas")?;
         let is_unknown =
             with(&clusters, "name", "edge-2").iter().any(|cluster| cluster["status"] == "Unknown")
-                && clusters["warnings"].to_string().contains("cluster edge-2 is unknown")
+                && clusters["warnings"].to_string().contains("cluster edge-2 is not shown")
                 && with(&replicas, "phase", "Unknown").len() == 2;
         if is_unknown { Ok(()) } else { Err(format!("{clusters:#}{replicas:#}")) }
     });
@@ -202,7 +202,7 @@ fn without_a_hub_every_site_is_asked_or_shown_as_unknown() {
         let refused =
             stage.run_at(PLAIN_AGENT, &["get", kind, "--cluster", "edge-2"]).failed_with_exit_code(5);
         assert!(
-            refused.contains("cluster edge-2 is unknown") && !refused.contains("serves the API"),
+            refused.contains("cluster edge-2 is not shown") && !refused.contains("serves the API"),
             "{refused}"
         );
     }

@@ -168,7 +168,7 @@ fn run_steps(mut fleet: Fleet, kill: impl FnOnce(&Fleet)) {
     let stalled = |fleet: &Fleet| {
         let described = fleet.codeco(&["describe", "app/shop"]).map_err(|error| error.to_string())?;
         if described.contains("RolloutStalled")
-            && described.contains("does not get ready: container web ended with exit status 1")
+            && described.contains("is crash-looping: container web ended with exit status 1")
         {
             Ok(described)
         } else {
