@@ -171,7 +171,7 @@ fn helpers() -> Result<Helpers, String> {
     Ok(Helpers { guard, shim, trainer })
 }
 
-/// Runs one of the agent's helper programs: `codeco guard`, `shim`, `give` or `trainer`. They take raw arguments
+/// Runs one of the agent's helper programs: `codeco guard`, `shim`, `give`, `once` or `trainer`. They take raw arguments
 /// and must start before any thread does. Returns `None` for any other command.
 pub(crate) fn run_helper(arguments: &[OsString]) -> Option<ExitCode> {
     let (name, rest) = arguments.split_first()?;
@@ -179,6 +179,7 @@ pub(crate) fn run_helper(arguments: &[OsString]) -> Option<ExitCode> {
         "shim" => Some(guard::shim(rest.to_vec())),
         "trainer" => Some(codeco_training::trainer()),
         "give" => Some(codeco_node_agent::give::run(rest)),
+        "once" => Some(codeco_node_agent::once::run(rest)),
         "guard" => Some(match GuardOptions::parse(rest.to_vec()) {
             Ok(options) => guard::run(options),
             Err(error) => {

@@ -402,6 +402,8 @@ spec:
                 nullable: true
                 type: string
               placement:
+                default:
+                  replicas: 1
                 description: Replica counts, placement constraints and behaviour during a network partition. Durations are written as `5ms`, `90s`, `5m`, `2min`, `1h30m` or `1d`. A bare number means seconds, and kubectl needs it in quotes.
                 nullable: true
                 properties:
@@ -674,6 +676,7 @@ spec:
                     nullable: true
                     type: string
                   replicas:
+                    default: 1
                     description: Number of replicas of a service in the whole fleet, 0 to 256. Defaults to 1.
                     maximum: 256
                     minimum: 0
@@ -1102,9 +1105,9 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: 'expected either replicas or each: with each, the matching nodes or clusters decide the number'
-                  rule: '!has(self.replicas) || !has(self.each) || self.each == '''''
+                  rule: '!has(self.replicas) || self.replicas == 1 || !has(self.each) || self.each == '''''
                 - message: 'expected either replicas or autoscale: with autoscale, the load decides the number'
-                  rule: '!has(self.replicas) || !has(self.autoscale)'
+                  rule: '!has(self.replicas) || self.replicas == 1 || !has(self.autoscale)'
               qosClass:
                 description: Priority. `Gold` is placed before `Silver` and `BestEffort`, and a higher class may preempt a lower one. Defaults to `BestEffort`.
                 enum:

@@ -133,6 +133,20 @@ metadata:
     app.kubernetes.io/version: "0.4.0"
 automountServiceAccountToken: false
 ---
+# Source: codeco-node-agent/templates/rbac.yaml
+# A kubelet that cannot be verified sees only a token of this account.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: codeco-node-agent-metrics
+  namespace: codeco
+  labels:
+    app.kubernetes.io/name: codeco-node-agent
+    app.kubernetes.io/instance: codeco-node-agent
+    app.kubernetes.io/part-of: codeco
+    app.kubernetes.io/version: "0.4.0"
+automountServiceAccountToken: false
+---
 # Source: codeco-node-agent/templates/standing-token.yaml
 # The lead keeps a fresh join token here, for nodes that come later. The chart names no data, so it never resets any.
 apiVersion: v1
@@ -387,8 +401,8 @@ spec:
       status: {}
 ---
 # Source: codeco-node-agent/templates/rbac.yaml
-# Exactly what an agent asks for: tests/stories/kubernetes_install compares this with what it does. Applications may be of
-# any namespace, so their pods may.
+# Exactly what an agent asks for: tests/stories/kubernetes_install compares this with what it does. To know a node's free
+# capacity it must read the pods of all namespaces, and the other kinds that it lists here tell no more than those.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -403,55 +417,25 @@ rules:
     resources: [nodes]
     verbs: [get, list, watch]
   - apiGroups: [""]
-    resources: [pods]
-    verbs: [list, watch, create, patch, delete]
+    resources: [pods, namespaces]
+    verbs: [list, watch]
   - apiGroups: [""]
-    resources: [pods/log]
-    verbs: [get]
-  # The use of pods, which a kubelet tells, and the requests of those that are admitted by it.
+    resources: [services]
+    verbs: [list]
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [list, watch]
+  - apiGroups: [apps]
+    resources: [controllerrevisions]
+    verbs: [list, watch]
+  # The usage of pods, from a kubelet that --kubelet-ca verifies.
   - apiGroups: [""]
     resources: [nodes/metrics]
     verbs: [get]
-  - apiGroups: [""]
-    resources: [pods/resize]
-    verbs: [patch]
-  - apiGroups: [""]
-    resources: [namespaces]
-    verbs: [list, watch, create]
-  - apiGroups: [""]
-    resources: [services]
-    verbs: [list, create, patch, delete]
-  # The way from a pod to its agent, for channels to other clusters.
-  - apiGroups: [discovery.k8s.io]
-    resources: [endpointslices]
-    verbs: [create, patch, delete]
-  - apiGroups: [policy]
-    resources: [poddisruptionbudgets]
-    verbs: [list, watch, create, patch, delete]
-  # Objects that travel with applications. Their owners are revisions, and the garbage collector deletes them.
-  - apiGroups: [""]
-    resources: [configmaps, secrets, serviceaccounts, services]
-    verbs: [create, patch]
-  - apiGroups: ["networking.k8s.io"]
-    resources: [ingresses, networkpolicies]
-    verbs: [create, patch]
-  - apiGroups: ["gateway.networking.k8s.io"]
-    resources: [httproutes, grpcroutes]
-    verbs: [create, patch]
-  - apiGroups: ["monitoring.coreos.com"]
-    resources: [servicemonitors, podmonitors]
-    verbs: [create, patch]
-  - apiGroups: [apps]
-    resources: [controllerrevisions]
-    verbs: [list, watch, create, delete]
-  # Why a pod does not start.
-  - apiGroups: [""]
-    resources: [events]
-    verbs: [list]
   # Where a pod's volumes are, or can be made.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    verbs: [get, create, patch]
+    verbs: [get]
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [get, list, patch]
@@ -461,6 +445,62 @@ rules:
   - apiGroups: [storage.k8s.io]
     resources: [csistoragecapacities]
     verbs: [list]
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [create]
+  - apiGroups: [""]
+    resources: [pods, services]
+    verbs: [create, patch, delete]
+  - apiGroups: [""]
+    resources: [pods/log]
+    verbs: [get]
+  # Requests that follow learned usage.
+  - apiGroups: [""]
+    resources: [pods/resize]
+    verbs: [patch]
+  # The way from a pod to its agent, for channels to other clusters.
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [list, create, patch, delete]
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [create, patch, delete]
+  # Propagated objects. Their owners are revisions, and the garbage collector deletes them. Listing them finds drift, but
+  # Secrets stay unreadable.
+  - apiGroups: [""]
+    resources: [configmaps, secrets, serviceaccounts, services]
+    verbs: [create, patch]
+  - apiGroups: [""]
+    resources: [configmaps, serviceaccounts, services]
+    verbs: [list]
+  - apiGroups: ["networking.k8s.io"]
+    resources: [ingresses, networkpolicies]
+    verbs: [create, patch]
+  - apiGroups: ["networking.k8s.io"]
+    resources: [ingresses, networkpolicies]
+    verbs: [list]
+  - apiGroups: ["gateway.networking.k8s.io"]
+    resources: [httproutes, grpcroutes]
+    verbs: [create, patch]
+  - apiGroups: ["gateway.networking.k8s.io"]
+    resources: [httproutes, grpcroutes]
+    verbs: [list]
+  - apiGroups: ["monitoring.coreos.com"]
+    resources: [servicemonitors, podmonitors]
+    verbs: [create, patch]
+  - apiGroups: ["monitoring.coreos.com"]
+    resources: [servicemonitors, podmonitors]
+    verbs: [list]
+  - apiGroups: [apps]
+    resources: [controllerrevisions]
+    verbs: [create, delete]
+  # Why a pod does not start.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list]
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    verbs: [list, create, patch]
   # What it would do with pods of others, and how this cluster stands.
   - apiGroups: [codeco.he-codeco.eu]
     resources: [edgeclusters]
@@ -468,6 +508,21 @@ rules:
   - apiGroups: [codeco.he-codeco.eu]
     resources: [edgeclusters/status]
     verbs: [patch]
+---
+# Source: codeco-node-agent/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: codeco-node-agent-metrics
+  labels:
+    app.kubernetes.io/name: codeco-node-agent
+    app.kubernetes.io/instance: codeco-node-agent
+    app.kubernetes.io/part-of: codeco
+    app.kubernetes.io/version: "0.4.0"
+rules:
+  - apiGroups: [""]
+    resources: [nodes/metrics]
+    verbs: [get]
 ---
 # Source: codeco-node-agent/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -486,6 +541,25 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: codeco-node-agent
+    namespace: codeco
+---
+# Source: codeco-node-agent/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: codeco-node-agent-metrics
+  labels:
+    app.kubernetes.io/name: codeco-node-agent
+    app.kubernetes.io/instance: codeco-node-agent
+    app.kubernetes.io/part-of: codeco
+    app.kubernetes.io/version: "0.4.0"
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: codeco-node-agent-metrics
+subjects:
+  - kind: ServiceAccount
+    name: codeco-node-agent-metrics
     namespace: codeco
 ---
 # Source: codeco-node-agent/templates/rbac.yaml
@@ -508,6 +582,10 @@ rules:
   - apiGroups: [qos-scheduler.siemens.com]
     resources: [networktopologies]
     verbs: [create, patch]
+  - apiGroups: [""]
+    resources: [serviceaccounts/token]
+    resourceNames: [codeco-node-agent-metrics]
+    verbs: [create]
   # The join token for nodes that come later.
   - apiGroups: [""]
     resources: [secrets]

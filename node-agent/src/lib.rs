@@ -7,6 +7,7 @@ pub mod give;
 mod grpc;
 pub mod guard;
 mod kubernetes;
+pub mod once;
 pub mod program;
 pub mod replica;
 pub mod runtime;

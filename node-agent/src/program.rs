@@ -36,6 +36,7 @@ pub fn main(trainer: Trainer) -> ExitCode {
     match arguments.split_first() {
         Some((subcommand, rest)) if subcommand == "shim" => return guard::shim(rest.to_vec()),
         Some((subcommand, rest)) if subcommand == "give" => return crate::give::run(rest),
+        Some((subcommand, rest)) if subcommand == "once" => return crate::once::run(rest),
         Some((subcommand, rest)) if subcommand == "guard" => {
             return match GuardOptions::parse(rest.to_vec()) {
                 Ok(options) => guard::run(options),

@@ -26,7 +26,7 @@ mod tests;
 
 pub use given::{GivenObject, Stays, TRAVELS_ANNOTATION};
 pub(crate) use kinds::check_kind_entry;
-pub use kinds::check_kinds;
+pub use kinds::{check_kinds, holds_data};
 pub use named::named_by_pod;
 pub use parcel::{Parcel, ParcelError, Salt};
 pub use pin::{PinError, Pinned, Pinning};

@@ -325,6 +325,7 @@ fn replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts() {
     assert_eq!(pods(&cluster), running);
 
     status::refused_pods_stall_in_the_api_servers_words(&fleet, &cluster);
+    status::object_shows_what_its_replicas_do_not(&fleet, &cluster);
     status::jobs_end_as_complete_or_failed(&fleet, &cluster);
     let checks = fleet.output_of(&["doctor"]).unwrap();
     assert_eq!(checks.lines().filter(|line| line.contains(" kubernetes ")).count(), 4, "{checks}");

@@ -11,6 +11,7 @@ use crate::stage::until;
 
 pub(crate) const STORIES: &[Story] = &[
     story!(drains_and_evictions_empty_nodes_within_the_disruption_budget, members: 8).needs(&KUBERNETES),
+    story!(restricted_forbids_the_same_pods_as_the_api_server, members: 3).needs(&KUBERNETES),
     story!(baseline_forbids_the_same_pods_as_the_api_server, members: 3).needs(&KUBERNETES),
     story!(slips_in_a_pod_spec_are_named_and_repeated_entries_run, members: 8).needs(&KUBERNETES),
 ];
@@ -194,6 +195,52 @@ fn baseline_forbids_the_same_pods_as_the_api_server() {
         let theirs =
             cluster.kubectl(&["create", "--dry-run=server", "--validate=false", "-f", "-"], &pod.to_string());
         let ours = codeco_protocol::api::beyond_baseline(&spec);
+        assert_eq!(theirs.is_ok(), ours.is_empty(), "{spec}: {ours:?}, {theirs:?}");
+        verdicts.push(ours.is_empty());
+    }
+    assert!(verdicts.contains(&true) && verdicts.contains(&false));
+}
+
+fn restricted_forbids_the_same_pods_as_the_api_server() {
+    let (_folder, cluster) = cluster();
+    let label = ["label", "namespace", "default", "pod-security.kubernetes.io/enforce=restricted"];
+    cluster.kubectl(&label, "").unwrap();
+    let (profile, own) = (json!({ "type": "RuntimeDefault" }), "/containers/0/securityContext");
+    let context = json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
+    let good = json!({
+        "securityContext": { "runAsNonRoot": true, "seccompProfile": profile },
+        "containers": [{ "name": "a", "image": "a", "securityContext": context }],
+    });
+    let volume = |kind: &str, source: Value| json!([{ "name": "a", kind: source }]);
+    let mut verdicts = Vec::new();
+    for changes in [
+        vec![],
+        vec![(own, "allowPrivilegeEscalation", Value::Null)],
+        vec![(own, "capabilities", json!({ "drop": ["KILL"] }))],
+        vec![(own, "capabilities", json!({ "drop": ["ALL"], "add": ["NET_BIND_SERVICE"] }))],
+        vec![(own, "capabilities", json!({ "drop": ["ALL"], "add": ["CHOWN"] }))],
+        vec![(own, "runAsUser", json!(0))],
+        vec![(own, "runAsNonRoot", json!(false))],
+        vec![(own, "seccompProfile", json!({ "type": "Unconfined" }))],
+        vec![("/securityContext", "runAsUser", json!(0))],
+        vec![("/securityContext", "runAsNonRoot", Value::Null)],
+        vec![("/securityContext", "runAsNonRoot", Value::Null), (own, "runAsNonRoot", json!(true))],
+        vec![("/securityContext", "runAsNonRoot", json!(false)), (own, "runAsNonRoot", json!(true))],
+        vec![("/securityContext", "seccompProfile", Value::Null)],
+        vec![("/securityContext", "seccompProfile", Value::Null), (own, "seccompProfile", profile.clone())],
+        vec![("", "initContainers", json!([{ "name": "b", "image": "b" }]))],
+        vec![("", "hostPID", json!(true))],
+        vec![("", "volumes", volume("nfs", json!({ "path": "/", "server": "a" })))],
+        vec![("", "volumes", volume("secret", json!({ "secretName": "a" })))],
+    ] {
+        let mut spec = good.clone();
+        for (parent, field, value) in changes {
+            spec.pointer_mut(parent).unwrap()[field] = value;
+        }
+        let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "a" }, "spec": spec });
+        let theirs =
+            cluster.kubectl(&["create", "--dry-run=server", "--validate=false", "-f", "-"], &pod.to_string());
+        let ours = codeco_protocol::api::beyond_restricted(&spec);
         assert_eq!(theirs.is_ok(), ours.is_empty(), "{spec}: {ours:?}, {theirs:?}");
         verdicts.push(ours.is_empty());
     }

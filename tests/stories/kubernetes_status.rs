@@ -112,6 +112,59 @@ pub(crate) fn refused_pods_stall_in_the_api_servers_words(fleet: &Fleet, cluster
     kubectl(cluster, "delete codecoapp shop limited --timeout=90s");
 }
 
+/// A taken Service name, a changed Secret and a deletion each show on the object, and its scale is always there.
+pub(crate) fn object_shows_what_its_replicas_do_not(fleet: &Fleet, cluster: &Cluster) {
+    kubectl(cluster, "create service clusterip till --tcp=80");
+    kubectl(cluster, "create secret generic till --from-literal=KEY=1");
+    let container = json!({ "ports": [{ "containerPort": 80 }], "envFrom": [{ "secretRef": { "name": "till", "optional": true } }] });
+    let mut manifest: Value =
+        serde_json::from_str(&app("till", json!({ "containers": [container] }), &json!({}))).unwrap();
+    manifest["spec"].as_object_mut().unwrap().remove("placement");
+    apply(cluster, &manifest.to_string());
+    let taken = "the cluster has its own Service till";
+    await_verdict(fleet, cluster, "till", "Ready=False Reconciling=True ObjectsSynced=False", taken);
+    kubectl(cluster, "delete service till");
+    await_verdict(fleet, cluster, "till", "Ready=True", "");
+
+    let scale = || kubectl(cluster, "get codecoapp till --subresource=scale -o=jsonpath={.spec.replicas}");
+    assert_eq!(scale(), "1");
+    manifest["spec"]["placement"] = json!({ "each": "cluster" });
+    cluster.kubectl(&["apply", "--dry-run=server", "-f", "-"], &manifest.to_string()).unwrap();
+
+    kubectl(cluster, r#"patch secret till -p {"stringData":{"KEY":"2"}}"#);
+    await_verdict(
+        fleet,
+        cluster,
+        "till",
+        "Ready=False Reconciling=True",
+        "an object that it uses has changed",
+    );
+    await_verdict(fleet, cluster, "till", "Ready=True", "");
+
+    let hold = |finalizers: Value| {
+        for pod in kubectl(cluster, "get pods -l app.kubernetes.io/name=till -o name").lines() {
+            kubectl(
+                cluster,
+                &format!(
+                    "patch {pod} --type=merge -p {}",
+                    json!({ "metadata": { "finalizers": finalizers } })
+                ),
+            );
+        }
+    };
+    hold(json!(["example.com/hold"]));
+    kubectl(cluster, "delete codecoapp till --wait=false");
+    await_verdict(
+        fleet,
+        cluster,
+        "till",
+        "Ready=False Reconciling=True",
+        "once its replicas have stopped in: edge-1",
+    );
+    hold(Value::Null);
+    kubectl(cluster, "wait --for=delete codecoapp/till --timeout=90s");
+}
+
 /// The story plays the kubelet that ends the pods of two jobs.
 pub(crate) fn jobs_end_as_complete_or_failed(fleet: &Fleet, cluster: &Cluster) {
     let jobs = [

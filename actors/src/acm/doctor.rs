@@ -53,6 +53,19 @@ pub fn set_api_server_check(
     let _ = member.components.get::<ApiServerCheck>().0.set(Box::new(check));
 }
 
+type PermissionChecksFn = dyn Fn() -> BoxFuture<'static, Vec<CheckView>> + Send + Sync;
+
+#[derive(Default)]
+struct PermissionChecks(OnceLock<Box<PermissionChecksFn>>);
+
+/// Gives a member that uses Kubernetes its checks of what an administrator should tighten. Only the first call counts.
+pub fn set_permission_checks(
+    member: &Member,
+    checks: impl Fn() -> BoxFuture<'static, Vec<CheckView>> + Send + Sync + 'static,
+) {
+    let _ = member.components.get::<PermissionChecks>().0.set(Box::new(checks));
+}
+
 #[derive(Default)]
 struct NetworkCheck(OnceLock<Box<dyn Fn() -> BoxFuture<'static, CheckView> + Send + Sync>>);
 
@@ -99,10 +112,13 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     let sign_in = OptionFuture::from(member.components.get::<SignInCheck>().0.get().map(|check| check()));
     let containerd =
         OptionFuture::from(member.components.get::<ContainerdCheck>().0.get().map(|check| check()));
-    let (udp, own_port, disk, api_server, sign_in, containerd) =
-        tokio::join!(udp, check_own_port(member), disk, api_server, sign_in, containerd);
+    let permissions =
+        OptionFuture::from(member.components.get::<PermissionChecks>().0.get().map(|checks| checks()));
+    let (udp, own_port, disk, api_server, sign_in, containerd, permissions) =
+        tokio::join!(udp, check_own_port(member), disk, api_server, sign_in, containerd, permissions);
     let mut checks = udp;
     checks.extend(api_server);
+    checks.extend(permissions.unwrap_or_default());
     checks.extend(containerd);
     checks.extend(sign_in.flatten());
     checks.extend(hubs.unresolved().into_iter().map(|(name, why)| {

@@ -29,13 +29,24 @@ pub type Key = (String, String);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Entry {
-    /// A text that differs after each change of the object.
+    /// A text that differs after each change of the object. It begins with the object's uid and a slash.
     revision: String,
     /// The author, time and reason of the last bypass of this revision.
     bypass: Option<String>,
     /// The reason why the hub has not applied this revision. The controller finds it again after a restart.
     #[serde(skip)]
     refusal: Option<String>,
+    /// False for an object that 0.3.0 has served without checking Pod Security, until it first passes that check.
+    #[serde(default)]
+    is_enforced: bool,
+    /// The setting that an administrator should tighten for this object. The controller finds it again after a restart.
+    #[serde(skip)]
+    weakness: Option<String>,
+}
+
+/// Returns the uid with which a revision begins.
+fn uid_of(revision: &str) -> &str {
+    revision.split('/').next().unwrap_or_default()
 }
 
 #[derive(Debug, Default)]
@@ -70,10 +81,43 @@ impl KubernetesObjects {
     /// Notes an object. A new revision ends its bypass.
     pub fn insert(&self, key: Key, revision: String) {
         let mut known = self.known.lock();
-        if known.entries.get(&key).is_none_or(|entry| entry.revision != revision) {
-            known.entries.insert(key, Entry { revision, bypass: None, refusal: None });
+        let earlier = known.entries.get(&key);
+        if earlier.is_none_or(|entry| entry.revision != revision) {
+            let is_enforced =
+                earlier.is_none_or(|it| it.is_enforced || uid_of(&it.revision) != uid_of(&revision));
+            known
+                .entries
+                .insert(key, Entry { revision, bypass: None, refusal: None, is_enforced, weakness: None });
             known.is_unsaved = true;
         }
+    }
+
+    /// Returns `true` if an object predates the check of Pod Security, and has never passed it.
+    #[must_use]
+    pub fn is_exempt_from_pod_security(&self, key: &Key) -> bool {
+        self.known.lock().entries.get(key).is_some_and(|entry| !entry.is_enforced)
+    }
+
+    /// Ends that exemption for good.
+    pub fn enforce_pod_security(&self, key: &Key) {
+        let mut known = self.known.lock();
+        if let Some(entry) = known.entries.get_mut(key).filter(|entry| !entry.is_enforced) {
+            entry.is_enforced = true;
+            known.is_unsaved = true;
+        }
+    }
+
+    /// Notes what an administrator should tighten for an object.
+    pub fn set_weakness(&self, key: &Key, weakness: Option<String>) {
+        if let Some(entry) = self.known.lock().entries.get_mut(key) {
+            entry.weakness = weakness;
+        }
+    }
+
+    /// Returns those notes.
+    #[must_use]
+    pub fn weaknesses(&self) -> BTreeSet<String> {
+        self.known.lock().entries.values().filter_map(|entry| entry.weakness.clone()).collect()
     }
 
     /// Notes why the hub has not applied an object, or that it has.
@@ -217,6 +261,23 @@ fn refusal_entry(((namespace, name), reason): (&Key, &String)) -> Attention {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_object_stored_by_0_3_0_is_exempt_from_pod_security_until_it_complies() {
+        let state = tempfile::tempdir().unwrap();
+        let key = |name: &str| ("shop".to_owned(), name.to_owned());
+        let stored = ["old", "recreated"]
+            .map(|name| (key(name), serde_json::json!({"revision": "a/1/0", "bypass": null})));
+        std::fs::write(state.path().join(FILE), serde_json::to_vec(&stored).unwrap()).unwrap();
+        let objects = KubernetesObjects::open(state.path()).unwrap();
+        for (name, revision) in [("old", "a/2/0"), ("recreated", "b/1/0"), ("new", "c/1/0")] {
+            objects.insert(key(name), revision.to_owned());
+            assert_eq!(objects.is_exempt_from_pod_security(&key(name)), name == "old");
+        }
+        objects.enforce_pod_security(&key("old"));
+        objects.insert(key("old"), "a/3/0".to_owned());
+        assert!(!objects.is_exempt_from_pod_security(&key("old")));
+    }
 
     #[test]
     fn refused_object_needs_attention_in_its_namespace_until_it_changes() {

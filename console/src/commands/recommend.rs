@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use clap::builder::PossibleValue;
 use clap::{Args, ValueEnum};
 use codeco_hub::fleet::Filter;
-use codeco_protocol::api::{CodecoApp, RecommendationView, load_manifests};
+use codeco_protocol::api::{AppView, CodecoApp, RecommendationView, load_manifests};
 use serde_json::Value;
 
 use super::manifests::to_yaml;
@@ -81,7 +81,7 @@ impl RecommendArgs {
             Format::Patch => print_patch(session, &client, &list.items),
             Format::Common(output) => match output.yaml() {
                 Some(as_yaml) => session.write_value(&list, as_yaml),
-                None => self.print_table(session, &list.items, &filter),
+                None => self.print_table(session, &client, &list.items, &filter),
             },
         }
     }
@@ -97,6 +97,7 @@ impl RecommendArgs {
     fn print_table(
         &self,
         session: &mut Session<'_>,
+        client: &Client,
         views: &[RecommendationView],
         filter: &Filter,
     ) -> Result<(), Failure> {
@@ -119,10 +120,16 @@ impl RecommendArgs {
         session.stdout.write_all(totals(views).as_bytes())?;
         let app = filter.app.as_ref().map_or_default(|app| format!(" app/{app}"));
         let scope = filter.namespace.as_ref().map_or("-A".to_owned(), |name| format!("-n {name}"));
-        Ok(writeln!(
-            session.stdout,
-            "To roll them out: codeco recommend{app} {scope} -o patch | codeco apply -f -"
-        )?)
+        // The hub refuses an apply for an application that a Kubernetes object owns.
+        let apps = client.list::<AppView>("apps", filter)?.items;
+        let patch = format!("codeco recommend{app} {scope} -o patch");
+        if apps.iter().any(|app| app.object.is_some()) {
+            return Ok(writeln!(
+                session.stdout,
+                "To roll them out, put the requests from `{patch}` into your manifests."
+            )?);
+        }
+        Ok(writeln!(session.stdout, "To roll them out: {patch} | codeco apply -f -")?)
     }
 }
 

@@ -3,7 +3,7 @@
 use clap::Args;
 use codeco_protocol::api::{AppHealth, AppView, ConditionStatus, JobKind, ReplicaView};
 use codeco_protocol::ids::ServiceName;
-use codeco_protocol::services::{PORTS_OPEN, SERVICES_REACHABLE};
+use codeco_protocol::services::{OBJECTS_SYNCED, PORTS_OPEN, SERVICES_REACHABLE};
 
 use super::replica::ReplicaArg;
 use super::waiting::{State, Waiter, readiness};
@@ -65,7 +65,7 @@ fn parse_goal(text: &str) -> Result<Goal, String> {
 }
 
 fn is_listed_only_if_false(condition: &str) -> bool {
-    [PORTS_OPEN, SERVICES_REACHABLE].iter().any(|it| it.eq_ignore_ascii_case(condition))
+    [OBJECTS_SYNCED, PORTS_OPEN, SERVICES_REACHABLE].iter().any(|it| it.eq_ignore_ascii_case(condition))
 }
 
 impl Goal {

@@ -22,9 +22,11 @@ imagePullSecrets: []
 applications:
   serve: true
   installDefinition: true
+  # The only namespaces whose CodecoApps the hub serves, and whose objects it may read. They must exist. All, if it is empty.
+  namespaces: []
   objects:
     # Whether the ConfigMaps, Secrets and service accounts that a CodecoApp names, and the Services, Ingresses and
-    # network policies that it lists, travel with it. The hub may then read these kinds in every namespace.
+    # network policies that it lists, travel with it. The hub may then read these kinds in `namespaces`.
     travel: true
     # Further kinds that the hub may read, such as {apiGroup: gateway.networking.k8s.io, resource: httproutes}.
     furtherKinds: []
@@ -50,7 +52,7 @@ apiNames: []
 aggregatedRoles:
   # Reading, for view, edit and admin.
   viewer: true
-  # Writing, for edit and admin. It lets them run any pod in that namespace of the edge clusters.
+  # Writing, for edit and admin. It lets them run pods at the edge, within the namespace's Pod Security level.
   editor: false
 
 # What the hub must not lose: the authority's key, who was admitted, and its applications.

@@ -37,6 +37,10 @@ exposeApi: false
 # $(CODECO_NODE_NAME) and $(CODECO_HOST_IP) for each node.
 apiNames: []
 
+# The only namespaces in which agents may run applications, read logs and write objects. They must exist. If it is empty,
+# agents may do that in all namespaces, and create missing ones.
+namespaces: []
+
 # Whether an admission policy lets each agent create and delete pods on its own node only. Needs Kubernetes 1.30.
 ownNodeOnly: true
 
@@ -87,7 +91,7 @@ pods:
   # The definition of that object.
   installDefinition: true
   # Whether `codeco exec` works for the pods of replicas, and `codeco port-forward` reaches their loopback. Kubernetes cannot
-  # limit these rights to those: a stolen agent could then run commands in any pod of the cluster.
+  # limit these rights to those: a stolen agent could then run commands in any pod of `namespaces`.
   exec: false
 
 # Applications that may run once only (`partitionPolicy: fence`) need a guard on each node: it ends their pods when the node
@@ -99,6 +103,8 @@ guard:
   criSocket: /run/containerd/containerd.sock
   # Group that may write to the socket.
   criGroup: 0
+  # Limits the guard, and with it `fence` services, to the nodes with these labels.
+  nodeSelector: {}
 
 # Energy as Kepler measures it, where its DaemonSet serves metrics at this port (docs/guides/energy.md).
 kepler:

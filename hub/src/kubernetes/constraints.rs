@@ -2,7 +2,8 @@
 //! refuses what the hub accepts.
 
 use codeco_protocol::api::{
-    CHANNELS_PER_SERVICE_MAX, CONTAINERS_MAX, REPLICAS_PER_SERVICE_MAX, SERVICES_MAX, TARGET_PERCENT_MIN,
+    CHANNELS_PER_SERVICE_MAX, CONTAINERS_MAX, REPLICAS_DEFAULT, REPLICAS_PER_SERVICE_MAX, SERVICES_MAX,
+    TARGET_PERCENT_MIN,
 };
 use serde_json::{Value, json};
 
@@ -55,20 +56,21 @@ pub(super) fn add_constraints(spec: &mut Value) {
         "message": "expected per cent of the most energy of the infrastructure, 0 to 100, such as \"50\"",
     }]);
     let placement = &mut spec["properties"]["placement"];
-    constrain_rules(placement);
+    // Every object has this number by default.
+    constrain_rules(placement, &format!("!has(self.replicas) || self.replicas == {REPLICAS_DEFAULT}"));
     let by_service = &mut placement["properties"]["services"];
     // The API server estimates the cost of a rule by this bound.
     by_service["maxProperties"] = SERVICES_MAX.into();
-    constrain_rules(&mut by_service["additionalProperties"]);
+    constrain_rules(&mut by_service["additionalProperties"], "!has(self.replicas)");
 }
 
-/// Constrains the placement rules for all services, or those for one.
-fn constrain_rules(rules: &mut Value) {
+/// Constrains the placement rules for all services, or those for one. `has_no_count` is a CEL expression.
+fn constrain_rules(rules: &mut Value, has_no_count: &str) {
     rules["x-kubernetes-validations"] = json!([{
-        "rule": "!has(self.replicas) || !has(self.each) || self.each == ''",
+        "rule": format!("{has_no_count} || !has(self.each) || self.each == ''"),
         "message": "expected either replicas or each: with each, the matching nodes or clusters decide the number",
     }, {
-        "rule": "!has(self.replicas) || !has(self.autoscale)",
+        "rule": format!("{has_no_count} || !has(self.autoscale)"),
         "message": "expected either replicas or autoscale: with autoscale, the load decides the number",
     }]);
     let fields = &mut rules["properties"];

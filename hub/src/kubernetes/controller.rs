@@ -21,7 +21,7 @@ use codeco_fabric::kubernetes::{WatchBackoff, check_api_server, with_causes};
 use codeco_fabric::process::Member;
 use codeco_fabric::supervision::{ChildSpec, Policy, TaskGroup, server_child, subtree, task_child};
 use codeco_protocol::api::{AppView, ReplicaView, Verdict};
-use codeco_protocol::ids::{ClusterName, MemberId};
+use codeco_protocol::ids::{ClusterName, MemberId, Namespace};
 use codeco_protocol::units::BootTime;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -29,7 +29,7 @@ use kube::api::{Api, DynamicObject, ListParams};
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Client, ResourceExt as _};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::claim::{ClaimContext, claimed_by};
 use super::events::AppEventRecorder;
@@ -81,6 +81,10 @@ const LEASE_SECONDS: i32 = 15;
 #[derive(Clone)]
 pub(crate) struct Server {
     pub(crate) client: Client,
+    /// The source of the client's credentials.
+    pub(crate) kubeconfig: String,
+    /// The only namespaces whose objects are served, unless it is empty.
+    pub(crate) namespaces: Vec<Namespace>,
     pub(crate) fleet: Arc<dyn Fleet>,
     /// The objects that exist, which own their applications.
     pub(crate) objects: KubernetesObjects,
@@ -109,8 +113,9 @@ impl Server {
         self.member.shared_state.own.id
     }
 
-    /// Has `codeco doctor` check that this hub can list the objects.
+    /// Has `codeco doctor` check that this hub can list the objects, and what it permits.
     pub(crate) fn offer_check(&self) {
+        super::admission::offer_checks(self);
         let api: Api<DynamicObject> = Api::all_with(self.client.clone(), &resource());
         set_api_server_check(&self.member, move || {
             let api = api.clone();
@@ -174,7 +179,8 @@ async fn serve(server: Server, lease_expiry: LeaseExpiry, tasks: &TaskGroup) {
     let events = watcher(api, watcher::Config::default()).backoff(WatchBackoff::within(WATCH_BACKOFF_MAX));
     let mut events = std::pin::pin!(events);
     let recorder = AppEventRecorder::new(server.client.clone(), tasks);
-    let sources = (!server.skips_objects).then(|| Sources::new(server.client.clone(), tasks));
+    let source_changed = Arc::new(Notify::new());
+    let sources = (!server.skips_objects).then(|| Sources::new(&server, tasks, Arc::clone(&source_changed)));
     let mut controller = Controller {
         server,
         lease_expiry,
@@ -204,6 +210,8 @@ async fn serve(server: Server, lease_expiry: LeaseExpiry, tasks: &TaskGroup) {
                 }
                 None => return,
             },
+            // Helm reads the status right after its last write, and would take the earlier `Ready` for its own.
+            () = source_changed.notified() => ticks.reset_immediately(),
             _ = ticks.tick() => {
                 controller.reconcile().await;
                 // After a long round the next is due at once, and would work on objects from before it.

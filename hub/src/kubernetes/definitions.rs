@@ -85,6 +85,7 @@ fn definition(names: &Names, columns: &Value, spec: &Value, status: &Value) -> V
 pub fn codeco_app() -> Value {
     let mut spec = structural::<AppSpec>();
     add_constraints(&mut spec);
+    super::scale::add_default(&mut spec);
     // Manifests exported from a cluster may carry the status of another operator.
     let mut status = structural::<AppStatus>();
     status["x-kubernetes-preserve-unknown-fields"] = true.into();

@@ -11,9 +11,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Api, DynamicObject, PostParams};
 use kube::{Client, ResourceExt as _};
+use serde_json::Value;
 use tokio::sync::mpsc;
 
 use super::objects::resource;
+use super::scale::is_autoscaled;
 use super::signs::{is_about_objects, replica_of};
 use super::status::{AppStatus, BYPASSED, COMPLETE, FAILED, Placed, ROLLED_BACK, STALLED};
 
@@ -176,6 +178,31 @@ pub(super) fn events_since(
     events
 }
 
+/// Returns an event for each cluster in which an autoscaler has changed a service's number of replicas.
+pub(super) fn scalings(spec: &Value, before: &AppStatus, current: &AppStatus) -> Vec<AppEvent> {
+    // The first replicas and those of a rollout are no decision of an autoscaler.
+    if !before.is_ready() || before.observed_generation != current.observed_generation {
+        return Vec::new();
+    }
+    let count = |status: &AppStatus, service: &str, cluster: Option<&str>| {
+        let own = status.placements.iter().filter(|it| it.service_name == service);
+        let here = own.filter(|it| cluster.is_none_or(|cluster| it.cluster_name == cluster));
+        here.map(|it| it.index).collect::<BTreeSet<_>>().len()
+    };
+    let all = before.placements.iter().chain(&current.placements);
+    let places: BTreeSet<_> = all.map(|it| (it.service_name.as_str(), it.cluster_name.as_str())).collect();
+    let mut events = Vec::new();
+    for (service, cluster) in places.into_iter().filter(|(service, _)| is_autoscaled(spec, service)) {
+        let [from, to] = [before, current].map(|status| count(status, service, Some(cluster)));
+        let has_only_moved = count(before, service, None) == count(current, service, None);
+        if from != to && !has_only_moved {
+            let note = format!("service {service}: from {from} to {to} in cluster {cluster}");
+            events.push(AppEvent { is_warning: false, reason: "Scaled".to_owned(), note });
+        }
+    }
+    events
+}
+
 fn within_bytes(text: &str, len_max: usize) -> &str {
     (0..=len_max.min(text.len())).rev().find_map(|len| text.get(..len)).unwrap_or_default()
 }
@@ -236,7 +263,7 @@ impl AppEventRecorder {
 mod tests {
     use super::*;
     use crate::kubernetes::AppHealth;
-    use crate::kubernetes::judge::{Judgement, Reason};
+    use crate::kubernetes::judge::{Judgement, Reason, Stage};
 
     /// Returns a status in which replica `i` of the service `front` runs on `nodes[i]`.
     fn status(nodes: &[&str], message: &str) -> AppStatus {
@@ -322,6 +349,23 @@ mod tests {
         assert_eq!(announced.copies_of(&warnings), []);
         announced.begin_version();
         assert_eq!(announced.copies_of(&warnings).len(), 2);
+    }
+
+    #[test]
+    fn autoscaled_service_gets_an_event_that_names_the_cluster() {
+        let ready =
+            Judgement { stage: Stage::Ready, ..Judgement::stalled(Reason::AllReplicasReady, String::new()) };
+        let on =
+            |nodes| AppStatus { placements: status(nodes, "").placements, ..AppStatus::new(1, &ready, "") };
+        let (one, three) = (on(&["a"]), on(&["a", "b", "c"]));
+        let spec = serde_json::json!({ "placement": { "replicas": 1, "autoscale": { "max": 3 } } });
+        let notes =
+            |spec, before, after| Vec::from_iter(scalings(spec, before, after).into_iter().map(|it| it.note));
+        assert_eq!(notes(&spec, &one, &three), ["service front: from 1 to 3 in cluster edge-1"]);
+        assert_eq!(notes(&Value::Null, &one, &three), [""; 0]);
+        let mut moved = one.clone();
+        moved.placements[0].cluster_name = "edge-2".into();
+        assert_eq!(notes(&spec, &one, &moved), [""; 0]);
     }
 
     #[test]

@@ -43,7 +43,7 @@ pub(super) fn manifest(object: &DynamicObject) -> Result<CodecoApp, String> {
         "apiVersion": API_VERSION,
         "kind": KIND,
         "metadata": { "name": object.name_any(), "namespace": object.namespace(), "labels": object.labels() },
-        "spec": object.data.get("spec"),
+        "spec": super::scale::without_default(&object.data["spec"]),
     });
     serde_json::from_value(value).map_err(|error| error.to_string())
 }

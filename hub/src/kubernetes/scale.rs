@@ -4,14 +4,41 @@
 //! service, not a sum: the autoscaler of Kubernetes divides a metric by it, and writes the result to the spec
 //! (`GetExternalPerPodMetricReplicas` in pkg/controller/podautoscaler).
 
-use codeco_protocol::api::AppView;
+use codeco_protocol::api::{AppView, REPLICAS_DEFAULT};
 use serde_json::{Value, json};
 
 use crate::ocm::Delivery;
 
-/// Returns the entry for the definition. The number has no default, because it would conflict with `each` and
-/// `autoscale`. While it is unset, the API server takes a patch of the scale and fails a read of it (`ScaleREST` in
-/// k8s.io/apiextensions-apiserver, pkg/registry/customresource/etcd.go).
+/// Gives the number a default in the schema of a spec. The API server fails a read of the scale while it is unset
+/// (`ScaleREST` in k8s.io/apiextensions-apiserver, pkg/registry/customresource/etcd.go).
+pub(super) fn add_default(spec: &mut Value) {
+    let placement = &mut spec["properties"]["placement"];
+    placement["default"] = json!({ "replicas": REPLICAS_DEFAULT });
+    placement["properties"]["replicas"]["default"] = REPLICAS_DEFAULT.into();
+}
+
+/// Takes that default out of an object's spec again, so that the fleet gets the manifest that its user wrote.
+pub(super) fn without_default(spec: &Value) -> Value {
+    let mut spec = spec.clone();
+    if let Some(fields) = spec.as_object_mut()
+        && let Some(Value::Object(placement)) = fields.get_mut("placement")
+        && placement.get("replicas").is_some_and(|count| *count == REPLICAS_DEFAULT)
+    {
+        placement.remove("replicas");
+        if placement.is_empty() {
+            fields.remove("placement");
+        }
+    }
+    spec
+}
+
+/// Returns `true` if the spec of an object has a service follow its load.
+pub(super) fn is_autoscaled(spec: &Value, service: &str) -> bool {
+    let (general, own) = (&spec["placement"], &spec["placement"]["services"][service]);
+    !own["autoscale"].is_null() || (!general["autoscale"].is_null() && own["replicas"].is_null())
+}
+
+/// Returns the entry for the definition.
 pub(super) fn subresource() -> Value {
     json!({
         "specReplicasPath": ".spec.placement.replicas",

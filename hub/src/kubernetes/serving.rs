@@ -17,9 +17,10 @@ use codeco_protocol::units::{Micros, WallTime};
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
 
+use super::admission::{NotAdmitted, admit};
 use super::claim::{ClaimAction, claimed_by};
 use super::controller::{Server, key};
-use super::events::{AppEventRecorder, events_since, spec_warnings};
+use super::events::{AppEventRecorder, events_since, scalings, spec_warnings};
 use super::judge::{Judgement, Reason, Sight, Stage};
 use super::objects::{FINALIZER, REAPPLY, claim_object, manifest, remove_finalizer, write_status};
 use super::scale::Followers;
@@ -84,7 +85,7 @@ impl Round<'_> {
             // Only other finalizers hold the object, and it was never applied to the fleet.
             _ if is_deleted && !has_finalizer => Ok(()),
             ClaimAction::WriteStatus => self.write_status_for_absent_hub(tracked, listed).await,
-            ClaimAction::Serve if is_deleted => self.delete(&tracked.object, listed).await,
+            ClaimAction::Serve if is_deleted => self.delete(tracked, listed).await,
             ClaimAction::Serve if has_finalizer => self.serve(tracked, listed).await,
             // Add the finalizer before applying, or a deletion in between would leave the replicas running.
             ClaimAction::Claim | ClaimAction::Serve => {
@@ -117,7 +118,8 @@ impl Round<'_> {
     }
 
     /// Deletes the application first, and releases the object once the fleet no longer has it.
-    async fn delete(&self, object: &DynamicObject, listed: Option<Listed<'_>>) -> Result<(), String> {
+    async fn delete(&self, tracked: &mut TrackedObject, listed: Option<Listed<'_>>) -> Result<(), String> {
+        let object = &tracked.object;
         let Some(Listed { app, .. }) = listed else {
             if self.may_have_unlisted(object).await {
                 return Ok(());
@@ -125,7 +127,9 @@ impl Round<'_> {
             return remove_finalizer(&self.server.client, object).await;
         };
         if app.phase == AppPhase::Deleting {
-            return Ok(());
+            let clusters: Vec<_> = app.clusters.iter().map(ClusterName::as_str).collect();
+            let message = format!("it is deleted once its replicas have stopped in: {}", clusters.join(", "));
+            return self.report(tracked, &Judgement::reconciling(Reason::Deleting, message), listed).await;
         }
         match as_author(AUTHOR, self.server.fleet.delete(app.namespace.clone(), app.name.clone())).await {
             Err(error) if error.status != 404 => Err(error.body.message),
@@ -158,6 +162,10 @@ impl Round<'_> {
             }
             (Outcome::Refused(message), _) => Judgement::refused(Stage::Stalled, message),
             (Outcome::Unanswered(why), _) => Judgement::delayed(Reason::HomeUnavailable, why),
+            (Outcome::Taken(_), Some(_)) if tracked.sources.changed_at().is_some() => Judgement::reconciling(
+                Reason::ObjectsChanged,
+                "an object that it uses has changed, and is about to be applied".to_owned(),
+            ),
             (Outcome::Taken(_), Some(listed)) => self.judge(tracked, listed).await,
             (Outcome::TakenEarlier, Some(listed)) => {
                 let judgement = self.judge(tracked, listed).await;
@@ -183,14 +191,14 @@ impl Round<'_> {
     /// Applies the object's spec, and notes the outcome.
     async fn apply(&self, tracked: &mut TrackedObject) {
         let wait = Wait::begin();
-        let (outcome, retry_after) = match manifest(&tracked.object) {
+        let (outcome, retry_after) = match self.admitted_manifest(tracked).await {
             Ok(app) => match self.read_objects(&app, tracked).await {
                 Ok(objects) => self.submit(tracked, app, objects).await,
                 Err(error) => (Outcome::Refused(error.to_string()), Some(CONFLICT_RETRY)),
             },
-            Err(error) => {
+            Err(outcome) => {
                 tracked.sources = Watched::default();
-                (Outcome::Refused(error), None)
+                outcome
             }
         };
         // A retry that changes nothing continues the wait.
@@ -212,6 +220,23 @@ impl Round<'_> {
         let refusal = if let Outcome::Refused(reason) = &outcome { Some(reason.clone()) } else { None };
         self.server.objects.set_refusal(&key(&tracked.object), refusal);
         tracked.note_attempt(outcome, retry_after);
+    }
+
+    /// Returns the object's manifest if the hub may apply it, and otherwise the outcome and the pause before a retry.
+    async fn admitted_manifest(
+        &self,
+        tracked: &TrackedObject,
+    ) -> Result<CodecoApp, (Outcome, Option<Micros>)> {
+        let app = manifest(&tracked.object).map_err(|error| (Outcome::Refused(error), None))?;
+        match admit(self.server, &tracked.object).await {
+            Ok(()) => Ok(app),
+            // An administrator may change the namespace's label.
+            Err(NotAdmitted::Refused(reason)) => Err((Outcome::Refused(reason), Some(CONFLICT_RETRY))),
+            Err(NotAdmitted::Undecided(_)) if tracked.was_accepted() => {
+                Err((Outcome::TakenEarlier, Some(CONFLICT_RETRY)))
+            }
+            Err(NotAdmitted::Undecided(reason)) => Err((Outcome::Unanswered(reason), Some(UNANSWERED_RETRY))),
+        }
     }
 
     /// Makes a refusal visible to `codeco get events`. The fleet has either no such application, or its last version.
@@ -447,8 +472,10 @@ impl Round<'_> {
             return Ok(());
         }
         write_status(&self.server.client, &tracked.object, &status).await?;
-        self.recorder
-            .record(&tracked.object, events_since(&mut tracked.announced, before, &status, replicas));
+        let mut events = events_since(&mut tracked.announced, before, &status, replicas);
+        events
+            .extend(before.map_or_default(|before| scalings(&tracked.object.data["spec"], before, &status)));
+        self.recorder.record(&tracked.object, events);
         tracked.written_status = Some(status);
         tracked.written_at = now;
         Ok(())

@@ -1,7 +1,8 @@
 //! Reads the objects that travel with a `CodecoApp` from its namespace, and notices when one of them changes.
 //!
 //! An object is read by its name, and only for an apply. Its kind is watched for as long as an application names an
-//! object of it. The watch asks for metadata alone, and keeps nothing of an object that no application names.
+//! object of it. The watch asks for metadata alone, and keeps nothing of an object that no application names. A hub that
+//! is confined to some namespaces watches each of them apart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -21,6 +22,9 @@ use kube::discovery::{Scope, pinned_kind};
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{Config, Event, watcher};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::controller::Server;
 
 /// Timeout for reading all objects of one application.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,7 +34,7 @@ const WATCH_BACKOFF_MAX: Duration = Duration::from_secs(10);
 const SETTLE: Micros = Micros::from_secs(3);
 /// Maximum number of objects that are looked up for one application.
 const NAMES_MAX: usize = 256;
-/// Maximum number of kinds that are watched.
+/// Maximum number of kinds that are watched, in each namespace of a confined hub.
 const KINDS_MAX: usize = 64;
 /// Objects in one page of a list. Their metadata may be as large as they are, for the last applied configuration.
 const PAGE_LEN: u32 = 50;
@@ -64,6 +68,15 @@ type Version = Option<String>;
 /// The namespace and name of an object.
 type Key = (String, String);
 
+/// The objects that one watch covers.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct WatchKey {
+    /// `None` for all namespaces.
+    namespace: Option<String>,
+    api_version: String,
+    kind: String,
+}
+
 /// The last word of a watch about one object since an application has begun to read it, and its time.
 type Probe = Mutex<Option<(Version, BootTime)>>;
 
@@ -73,6 +86,8 @@ struct Probes {
     by_key: BTreeMap<Key, Vec<Weak<Probe>>>,
     /// Those of the objects that the watch has met while it lists them anew.
     relisted: BTreeSet<Key>,
+    /// Notified when the watch reports on an object that an application names.
+    heard: Arc<Notify>,
 }
 
 impl Probes {
@@ -93,6 +108,7 @@ impl Probes {
     fn note(&self, key: &Key, version: &Version, now: BootTime) {
         for probe in self.by_key.get(key).into_iter().flatten().filter_map(Weak::upgrade) {
             *probe.lock() = Some((version.clone(), now));
+            self.heard.notify_one();
         }
     }
 
@@ -125,6 +141,7 @@ impl Probes {
 #[derive(Debug)]
 struct KindWatch {
     resource: ApiResource,
+    api: Api<PartialObjectMeta>,
     probes: Arc<Mutex<Probes>>,
     /// Started after the first read, so that a kind that the hub may not read costs no requests.
     task: Mutex<Option<ScopedTask>>,
@@ -135,31 +152,45 @@ struct KindWatch {
 pub(super) struct Watched {
     versions: Vec<(Version, Arc<Probe>)>,
     /// Keeps the watches alive.
-    kinds: BTreeMap<(String, String), Arc<KindWatch>>,
+    kinds: BTreeMap<WatchKey, Arc<KindWatch>>,
 }
 
 impl Watched {
-    /// Returns `true` if an object has changed, appeared or gone since it was read, and all have been quiet for a
-    /// moment.
-    pub(super) fn is_outdated(&self, now: BootTime) -> bool {
+    /// Returns the last time at which an object has changed, appeared or gone since it was read.
+    pub(super) fn changed_at(&self) -> Option<BootTime> {
         let changed_at = |(read, probe): &(Version, Arc<Probe>)| {
             probe.lock().as_ref().filter(|(heard, _)| heard != read).map(|(_, at)| *at)
         };
-        self.versions.iter().filter_map(changed_at).max().is_some_and(|at| at + SETTLE <= now)
+        self.versions.iter().filter_map(changed_at).max()
+    }
+
+    /// Returns `true` if an object has changed, and all have been quiet for a moment.
+    pub(super) fn is_outdated(&self, now: BootTime) -> bool {
+        self.changed_at().is_some_and(|at| at + SETTLE <= now)
     }
 }
 
 /// The management cluster as the source of travelling objects.
 pub(super) struct Sources {
     client: Client,
+    kubeconfig: String,
+    is_confined: bool,
     tasks: TaskGroup,
-    /// The watches by `apiVersion` and kind.
-    kinds: Mutex<BTreeMap<(String, String), Weak<KindWatch>>>,
+    heard: Arc<Notify>,
+    kinds: Mutex<BTreeMap<WatchKey, Weak<KindWatch>>>,
 }
 
 impl Sources {
-    pub(super) fn new(client: Client, tasks: &TaskGroup) -> Self {
-        Self { client, tasks: tasks.clone(), kinds: Mutex::default() }
+    /// `heard` is notified when an object that an application names may have changed.
+    pub(super) fn new(server: &Server, tasks: &TaskGroup, heard: Arc<Notify>) -> Self {
+        Self {
+            client: server.client.clone(),
+            kubeconfig: server.kubeconfig.clone(),
+            is_confined: !server.namespaces.is_empty(),
+            tasks: tasks.clone(),
+            heard,
+            kinds: Mutex::default(),
+        }
     }
 
     /// Returns the objects that `app` names or lists, and that exist. `watched` then follows them all, also those
@@ -211,8 +242,13 @@ impl Sources {
         name: &ObjectName,
         watched: &mut Watched,
     ) -> Result<Option<GivenObject>, SourceError> {
-        let kind = self.kind_of(name).await?;
-        watched.kinds.insert(kind_key(name), Arc::clone(&kind));
+        let key = WatchKey {
+            namespace: if self.is_confined { Some(namespace.to_owned()) } else { None },
+            api_version: name.api_version.clone(),
+            kind: name.kind.clone(),
+        };
+        let kind = self.watch_of(&key, name).await?;
+        watched.kinds.insert(key, Arc::clone(&kind));
         // The probe comes before the read, so that no change falls between the two.
         let probe = kind.probes.lock().add((namespace.to_owned(), name.name.clone()));
         let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), namespace, &kind.resource);
@@ -224,8 +260,8 @@ impl Sources {
         GivenObject::new(&document).map(Some).map_err(|error| SourceError::Unfit(name.clone(), error))
     }
 
-    async fn kind_of(&self, name: &ObjectName) -> Result<Arc<KindWatch>, SourceError> {
-        let known = self.kinds.lock().get(&kind_key(name)).and_then(Weak::upgrade);
+    async fn watch_of(&self, key: &WatchKey, name: &ObjectName) -> Result<Arc<KindWatch>, SourceError> {
+        let known = self.kinds.lock().get(key).and_then(Weak::upgrade);
         if let Some(known) = known {
             return Ok(known);
         }
@@ -236,32 +272,37 @@ impl Sources {
         if capabilities.scope != Scope::Namespaced {
             return Err(SourceError::ClusterScoped(name.clone()));
         }
+        let api = match &key.namespace {
+            None => Api::all_with(self.client.clone(), &resource),
+            // An API server limits the streams of one connection, and a watch occupies one for good.
+            Some(namespace) => {
+                let client = codeco_fabric::kubernetes::client(&self.kubeconfig).await;
+                let client = client.map_err(|error| SourceError::Unreadable(name.clone(), error))?;
+                Api::namespaced_with(client, namespace, &resource)
+            }
+        };
         let mut kinds = self.kinds.lock();
         kinds.retain(|_, kind| kind.strong_count() > 0);
         // Another application may have asked for the same kind meanwhile.
-        if let Some(known) = kinds.get(&kind_key(name)).and_then(Weak::upgrade) {
+        if let Some(known) = kinds.get(key).and_then(Weak::upgrade) {
             return Ok(known);
         }
-        if kinds.len() >= KINDS_MAX {
+        if kinds.keys().filter(|known| known.namespace == key.namespace).count() >= KINDS_MAX {
             return Err(SourceError::TooManyKinds(name.clone()));
         }
-        let kind = Arc::new(KindWatch { resource, probes: Arc::default(), task: Mutex::default() });
-        kinds.insert(kind_key(name), Arc::downgrade(&kind));
+        let probes = Arc::new(Mutex::new(Probes { heard: Arc::clone(&self.heard), ..Probes::default() }));
+        let kind = Arc::new(KindWatch { resource, api, probes, task: Mutex::default() });
+        kinds.insert(key.clone(), Arc::downgrade(&kind));
         Ok(kind)
     }
 
     fn ensure_watching(&self, kind: &KindWatch) {
         let mut task = kind.task.lock();
         if task.is_none() {
-            let api = Api::all_with(self.client.clone(), &kind.resource);
-            let watching = watch(api, kind.resource.kind.clone(), Arc::clone(&kind.probes));
+            let watching = watch(kind.api.clone(), kind.resource.kind.clone(), Arc::clone(&kind.probes));
             *task = Some(self.tasks.spawn_scoped(watching));
         }
     }
-}
-
-fn kind_key(name: &ObjectName) -> (String, String) {
-    (name.api_version.clone(), name.kind.clone())
 }
 
 fn unreadable(name: &ObjectName, error: &kube::Error) -> SourceError {

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use codeco_protocol::api::{
     AppView, ConditionStatus, EnergyView, ReplicaView, SCALING_ACTIVE, SOURCES_AVAILABLE, StatusCondition,
 };
-use codeco_protocol::services::{PORTS_OPEN, SERVICES_REACHABLE};
+use codeco_protocol::services::{OBJECTS_SYNCED, PORTS_OPEN, SERVICES_REACHABLE};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -192,6 +192,7 @@ impl AppStatus {
         self.repeat_condition(app, SCALING_ACTIVE);
         self.repeat_condition(app, SERVICES_REACHABLE);
         self.repeat_condition(app, PORTS_OPEN);
+        self.repeat_condition(app, OBJECTS_SYNCED);
         self.add_health(app);
         self
     }

@@ -19,7 +19,7 @@ use codeco_learning::evaluator::Learning;
 use codeco_learning::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
 use codeco_membership::RingConfig;
 use codeco_protocol::api::Quantity as _;
-use codeco_protocol::ids::HubName;
+use codeco_protocol::ids::{HubName, Namespace};
 use codeco_protocol::span;
 use codeco_protocol::units::BitsPerSecond;
 use codeco_transport::identity::TrustDomain;
@@ -136,6 +136,9 @@ pub struct HubOptions {
     /// of them is propagated.
     #[arg(long, env = "CODECO_SKIP_OBJECTS")]
     pub skip_objects: bool,
+    /// Serve the `CodecoApp`s of these namespaces only, and read no objects of others [default: all namespaces].
+    #[arg(long, env = "CODECO_NAMESPACES", value_delimiter = ',', value_name = "NAME")]
+    pub namespaces: Vec<Namespace>,
     /// Pin the tags of images to digests when an application is applied: `auto` does so if a node has the runtime
     /// `containers` [default: auto].
     #[arg(long, env = "CODECO_PIN_IMAGES")]
@@ -260,6 +263,8 @@ pub struct HubConfig {
     pub kubeconfig: Option<String>,
     /// True if no objects travel from that cluster.
     pub skip_objects: bool,
+    /// The only namespaces of that cluster that are served, unless it is empty.
+    pub namespaces: Vec<Namespace>,
     /// The settings for pinning tags.
     pub registries: Registries,
     /// File with classes of sources that are applied at the start.
@@ -398,6 +403,7 @@ impl HubOptions {
             usage_hour_ms: usage_hour_ms(self.usage_hour_ms)?,
             kubeconfig: self.kubeconfig.clone(),
             skip_objects: self.skip_objects,
+            namespaces: self.namespaces.clone(),
             registries: Registries::new(
                 self.pin_images.unwrap_or_default(),
                 &self.registries,

@@ -126,6 +126,8 @@ fn add_kubernetes(
 ) {
     let server = Server {
         client,
+        kubeconfig: config.kubeconfig.clone().unwrap_or_default(),
+        namespaces: config.namespaces.clone(),
         fleet,
         objects,
         member: Arc::clone(member),

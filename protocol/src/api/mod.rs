@@ -104,7 +104,7 @@ pub use pod::{
     GRACE_SECONDS_DEFAULT, GRACE_SECONDS_MAX, MEMORY_REQUEST_DEFAULT, PodSpec, ResourceDemands,
     is_stateful_volume,
 };
-pub use pod_security::beyond_baseline;
+pub use pod_security::{beyond_baseline, beyond_restricted};
 pub use probe::{Probe, ProbeAction, ProbeKind};
 pub use process_support::{
     ADDRESS_FIELDS, all_containers, ignored_by_containers, ignored_by_processes, items, needs_kubernetes,

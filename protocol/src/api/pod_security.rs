@@ -1,4 +1,4 @@
-//! Kubernetes' pod security standard `baseline`, which keeps a pod from its node
+//! Kubernetes' Pod Security Standards `baseline`, which isolates a pod from its node, and `restricted`
 //! (kubernetes.io/docs/concepts/security/pod-security-standards; the lists are those of version 1.36).
 
 use serde_json::Value;
@@ -50,6 +50,19 @@ const CONTEXT: [(&str, &[&str]); 8] = [
 const HANDLERS: [&str; 5] =
     ["livenessProbe", "readinessProbe", "startupProbe", "lifecycle/postStart", "lifecycle/preStop"];
 
+/// The kinds of volume that `restricted` allows.
+const RESTRICTED_VOLUMES: [&str; 9] = [
+    "configMap",
+    "csi",
+    "downwardAPI",
+    "emptyDir",
+    "ephemeral",
+    "image",
+    "persistentVolumeClaim",
+    "projected",
+    "secret",
+];
+
 /// Returns the fields of a pod spec that `baseline` forbids.
 #[must_use]
 pub fn beyond_baseline(pod: &Value) -> Vec<String> {
@@ -91,6 +104,52 @@ pub fn beyond_baseline(pod: &Value) -> Vec<String> {
             }
         }
     }
+    found
+}
+
+/// Returns the fields of a pod spec that `restricted` forbids, or requires and misses.
+#[must_use]
+pub fn beyond_restricted(pod: &Value) -> Vec<String> {
+    let mut found = beyond_baseline(pod);
+    for (index, volume) in items(pod, "volumes") {
+        let is_allowed = |field: &str| field == "name" || RESTRICTED_VOLUMES.contains(&field);
+        let fields = volume.as_object().into_iter().flatten();
+        for (kind, _) in fields.filter(|(field, value)| !is_allowed(field) && !value.is_null()) {
+            found.push(format!("volumes[{index}].{kind:.64}"));
+        }
+    }
+    let of_pod = &pod["securityContext"];
+    if of_pod["runAsUser"] == 0 {
+        found.push("securityContext.runAsUser".to_owned());
+    }
+    if of_pod["runAsNonRoot"] == false {
+        found.push("securityContext.runAsNonRoot".to_owned());
+    }
+    for list in ["initContainers", "containers", "ephemeralContainers"] {
+        for (index, container) in items(pod, list) {
+            let own = &container["securityContext"];
+            let effective = |field: &str| if own[field].is_null() { &of_pod[field] } else { &own[field] };
+            let capabilities = |field| items(&own["capabilities"], field).map(|(_, name)| name);
+            for (field, is_met) in [
+                ("allowPrivilegeEscalation", own["allowPrivilegeEscalation"] == false),
+                ("capabilities.add", capabilities("add").all(|name| name == "NET_BIND_SERVICE")),
+                ("capabilities.drop", capabilities("drop").any(|name| name == "ALL")),
+                ("runAsNonRoot", *effective("runAsNonRoot") == true),
+                ("runAsUser", own["runAsUser"] != 0),
+                // `baseline` has refused the type `Unconfined`.
+                (
+                    "seccompProfile",
+                    effective("seccompProfile")["type"].as_str().is_some_and(|it| !it.is_empty()),
+                ),
+            ] {
+                if !is_met {
+                    found.push(format!("{list}[{index}].securityContext.{field}"));
+                }
+            }
+        }
+    }
+    let mut seen = std::collections::BTreeSet::new();
+    found.retain(|field| seen.insert(field.clone()));
     found
 }
 

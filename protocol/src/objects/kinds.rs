@@ -1,5 +1,7 @@
 //! The kinds of object that an application may list.
 
+use serde_json::Value;
+
 use super::{Carried, Need, ObjectName};
 
 /// The kinds that are allowed unless the rules say otherwise, each with its group. None runs a pod or grants a
@@ -49,6 +51,12 @@ impl ObjectName {
         self.kind == "NetworkPolicy" && self.group() == "networking.k8s.io"
     }
 
+    /// Returns `true` for a PersistentVolumeClaim.
+    #[must_use]
+    pub fn is_claim(&self) -> bool {
+        self.kind == "PersistentVolumeClaim" && self.group().is_empty()
+    }
+
     /// Returns `true` if applications may list this kind without a rule.
     #[must_use]
     pub fn is_of_default_kind(&self) -> bool {
@@ -73,6 +81,27 @@ impl ObjectName {
     /// Returns `true` if the entry of a rule names this kind. The default kinds need no group there.
     fn is_of_kind(&self, entry: &str) -> bool {
         entry == self.qualified_kind() || (entry == self.kind && self.is_of_default_kind())
+    }
+}
+
+/// Returns `true` if deleting an object may destroy data: a claim, a snapshot, or a custom resource that asks for
+/// storage, whose operator may own claims through it. A wrong `true` only leaves an object behind.
+#[must_use]
+pub fn holds_data(object: &Value) -> bool {
+    ObjectName::of(object).is_some_and(|name| {
+        name.is_claim() || (!name.is_of_default_kind() && has_storage_field(&object["spec"]))
+    })
+}
+
+fn has_storage_field(value: &Value) -> bool {
+    match value {
+        Value::Object(fields) => fields.iter().any(|(name, value)| {
+            let name = name.to_ascii_lowercase();
+            ["storage", "volumeclaim", "persisten"].iter().any(|part| name.contains(part))
+                || has_storage_field(value)
+        }),
+        Value::Array(items) => items.iter().any(has_storage_field),
+        _ => false,
     }
 }
 

@@ -1,5 +1,5 @@
-//! The fact by which a node reports Services that its replicas fail to reach, and node ports that it cannot open. A
-//! healthy node publishes none.
+//! The fact by which a node reports Services that its replicas fail to reach, node ports that it cannot open, and
+//! Kubernetes objects that it cannot write. A healthy node publishes none.
 
 use crate::extension::{Content, numbers};
 
@@ -7,6 +7,8 @@ use crate::extension::{Content, numbers};
 pub const SERVICES_REACHABLE: &str = "ServicesReachable";
 /// The condition of an application that is `False` while a node cannot open one of its node ports.
 pub const PORTS_OPEN: &str = "PortsOpen";
+/// The condition of an application that is `False` while one of its Kubernetes objects differs from its manifest.
+pub const OBJECTS_SYNCED: &str = "ObjectsSynced";
 
 /// The Services that a node cannot reach.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -17,6 +19,9 @@ pub struct UnreachableFact {
     /// The first closed node port of each application. Its `address` is `PORT/PROTOCOL`.
     #[prost(message, repeated, tag = "2")]
     pub closed_ports: Vec<Unreachable>,
+    /// The first object of each application that a leader cannot write. Its `cause` names the object.
+    #[prost(message, repeated, tag = "3")]
+    pub unsynced_objects: Vec<Unreachable>,
 }
 
 impl UnreachableFact {

@@ -31,7 +31,7 @@ use crate::node_ports::DeclaredPort;
 use crate::workload::WorkloadSpec;
 
 pub(crate) use compile::{compile, network_summary};
-pub use health::{PORTS_OPEN, SERVICES_REACHABLE, Unreachable, UnreachableFact};
+pub use health::{OBJECTS_SYNCED, PORTS_OPEN, SERVICES_REACHABLE, Unreachable, UnreachableFact};
 pub use inbound::Inbound;
 pub use policy::Direction;
 

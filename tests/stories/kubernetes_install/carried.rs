@@ -86,6 +86,8 @@ pub(super) fn write_objects_and_placeholders(stage: &Stage) {
     let (carried, placeholder) = ("codeco.he-codeco.eu/carried", "codeco.he-codeco.eu/placeholder");
     await_count(stage, "default", &all, carried, kinds.len());
     await_count(stage, "agents", "pods", placeholder, 1);
+    stage.cluster.kubectl(&["delete", &all, "-l", carried], "").unwrap();
+    await_count(stage, "default", &all, carried, kinds.len());
     agent_is_confined_to_labelled_objects(stage);
     stage.codeco(&["delete", "app/kiosk"]).unwrap();
     await_count(stage, "default", "secrets,services,controllerrevisions", carried, 0);

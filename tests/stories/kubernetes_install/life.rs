@@ -329,8 +329,9 @@ fn helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods() {
         );
         let mut used = used(&stage.cluster, namespace, &account);
         if chart == "node-agent" {
-            // These need a real kubelet. The story in `usage.rs` fails without either.
-            let rights = [("nodes/metrics", "get"), ("pods/resize", "patch")];
+            // These need a real kubelet. The story in `usage.rs` fails without any of them.
+            let rights =
+                [("nodes/metrics", "get"), ("pods/resize", "patch"), ("serviceaccounts/token", "create")];
             used.extend(rights.map(|(resource, verb)| (String::new(), resource.to_owned(), verb.to_owned())));
         }
         compare(chart, &granted, &used).unwrap_or_else(|difference| panic!("{difference}"));

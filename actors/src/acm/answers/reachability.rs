@@ -1,14 +1,14 @@
-//! Shows in an application's status the Services that its replicas fail to reach, and its closed node ports.
+//! Shows in an application's status the Services that its replicas fail to reach, its closed node ports, and its
+//! Kubernetes objects that cannot be written.
 
 use std::collections::BTreeMap;
 
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::peers::SharedState;
 use codeco_membership::Liveness;
-use codeco_placement::home::{App, ServiceSpec};
 use codeco_protocol::api::{AppPhase, AppView, Condition, ConditionStatus, StatusReason};
 use codeco_protocol::ids::{AppUid, Identity};
-use codeco_protocol::services::{PORTS_OPEN, SERVICES_REACHABLE, Unreachable};
+use codeco_protocol::services::{OBJECTS_SYNCED, PORTS_OPEN, SERVICES_REACHABLE, Unreachable};
 use codeco_protocol::units::WallTime;
 
 use crate::acm::changes::AppKey;
@@ -18,6 +18,7 @@ use crate::acm::changes::AppKey;
 pub(super) struct Reachability {
     failed_calls: Vec<Report>,
     closed_ports: Vec<Report>,
+    unsynced_objects: Vec<Report>,
 }
 
 #[derive(PartialEq)]
@@ -41,13 +42,14 @@ impl Reachability {
                 let report = |failure| Report { node: node.clone(), node_name: node_name.clone(), failure };
                 reports.failed_calls.extend(fact.entries.into_iter().map(report));
                 reports.closed_ports.extend(fact.closed_ports.into_iter().map(report));
+                reports.unsynced_objects.extend(fact.unsynced_objects.into_iter().map(report));
             }
         }
         reports
     }
 
     fn all(&self) -> impl Iterator<Item = &Report> {
-        self.failed_calls.iter().chain(&self.closed_ports)
+        self.failed_calls.iter().chain(&self.closed_ports).chain(&self.unsynced_objects)
     }
 
     /// Adds the failures that nodes of an application's clusters report.
@@ -57,48 +59,49 @@ impl Reachability {
                 && failure.app == app.name.as_str()
                 && node.cluster().is_some_and(|cluster| app.clusters.contains(cluster))
         };
-        let condition = |kind: &str, reason: StatusReason, failure: &Unreachable, what: String| Condition {
-            kind: kind.into(),
-            status: ConditionStatus::False,
-            reason: reason.to_string(),
-            message: format!("{} {what}: {}", failure.address, failure.cause),
-            last_transition_time: WallTime(failure.since).max(app.created_at),
-        };
+        let condition =
+            |kind: &str, reason: StatusReason, failure: &Unreachable, message: String| Condition {
+                kind: kind.into(),
+                status: ConditionStatus::False,
+                reason: reason.to_string(),
+                message,
+                last_transition_time: WallTime(failure.since).max(app.created_at),
+            };
         if let Some(Report { node_name, failure, .. }) = self.failed_calls.iter().find(concerns_app) {
-            let what = format!("is unreachable from {node_name}");
+            let message = format!("{} is unreachable from {node_name}: {}", failure.address, failure.cause);
             app.conditions.push(condition(
                 SERVICES_REACHABLE,
                 StatusReason::ServiceUnreachable,
                 failure,
-                what,
+                message,
             ));
             if app.phase == AppPhase::Running {
                 app.phase = AppPhase::Degraded;
             }
         }
         if let Some(Report { node_name, failure, .. }) = self.closed_ports.iter().find(concerns_app) {
-            let what = format!("is closed on {node_name}");
-            app.conditions.push(condition(PORTS_OPEN, StatusReason::PortNotOpened, failure, what));
+            let message = format!("{} is closed on {node_name}: {}", failure.address, failure.cause);
+            app.conditions.push(condition(PORTS_OPEN, StatusReason::PortNotOpened, failure, message));
+        }
+        if let Some(Report { node, failure, .. }) = self.unsynced_objects.iter().find(concerns_app) {
+            let cluster = node.cluster().map_or_default(ToString::to_string);
+            let message = format!("in cluster {cluster}, {}", failure.cause);
+            app.conditions.push(condition(OBJECTS_SYNCED, StatusReason::ObjectNotSynced, failure, message));
         }
     }
 }
 
-/// The applications of the change log that make calls or have node ports. Their failures change no replica, so only
-/// the nodes' reports tell that such an application must be assessed again.
+/// The applications of the change log. These failures change no replica, so only the nodes' reports tell that an
+/// application must be assessed again.
 #[derive(Default)]
-pub(super) struct CallingApps {
+pub(super) struct ReportedApps {
     apps: BTreeMap<AppKey, AppUid>,
     known: Reachability,
 }
 
-impl CallingApps {
+impl ReportedApps {
     /// Adds the failures to an application's view, and follows it from now on.
-    pub(super) fn enter(&mut self, shared_state: &SharedState, key: &AppKey, app: &App, view: &mut AppView) {
-        let is_open = app.spec.services.first().is_some_and(|service| service.spec.catalog().is_open);
-        let has_ports = |service: &ServiceSpec| !service.spec.exposed_ports(&service.name).is_empty();
-        if !is_open && app.spec.context.channels.is_empty() && !app.spec.services.iter().any(has_ports) {
-            return self.forget(key);
-        }
+    pub(super) fn enter(&mut self, shared_state: &SharedState, key: &AppKey, view: &mut AppView) {
         if self.apps.is_empty() {
             self.known = Reachability::read(shared_state);
         }

@@ -139,6 +139,9 @@ fn step(reason: StatusReason) -> &'static str {
         R::PortNotOpened => {
             "choose another `nodePort` in its manifest, or free this one on the node; it then opens automatically"
         }
+        R::ObjectNotSynced => {
+            "correct the manifest, or remove the obstacle in that cluster; the object is then written automatically"
+        }
         R::ScalingImpaired => "fix the autoscaler's signal, or add capacity for its replicas",
         R::Unschedulable
         | R::Scheduling

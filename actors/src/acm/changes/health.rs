@@ -13,7 +13,7 @@ use codeco_protocol::api::{
     RolledBack, RolloutPhase, SCALING_ACTIVE, SOURCES_AVAILABLE, StatusReason,
 };
 use codeco_protocol::ids::{ClusterName, ServiceName};
-use codeco_protocol::services::{PORTS_OPEN, SERVICES_REACHABLE};
+use codeco_protocol::services::{OBJECTS_SYNCED, PORTS_OPEN, SERVICES_REACHABLE};
 use codeco_protocol::units::{Micros, WallTime};
 
 use super::lineage::Lineage;
@@ -83,6 +83,7 @@ pub(in crate::acm) fn assess_app(
         assessment.check_rollouts();
         assessment.check_jobs();
         assessment.check_replicas(view.replicas_ready < wanted);
+        assessment.check_scaled_to_zero();
         assessment.check_relapses();
         assessment.check_replacements();
         assessment.check_conditions();
@@ -362,6 +363,15 @@ impl<'a> Assessment<'a> {
         }
     }
 
+    /// Finds a service that had no replica when its cluster became unreachable. It may have started one since.
+    fn check_scaled_to_zero(&mut self) {
+        let Circumstances { lineage, hearing, .. } = *self.circumstances;
+        let mut places = lineage.scaled_to_zero.iter();
+        if let Some((service, cluster)) = places.find(|(_, cluster)| hearing(cluster) == Hearing::Silent) {
+            self.problems.push(problems::unreachable_at_zero(&self.key, service, cluster));
+        }
+    }
+
     /// Keeps the crash loop of a replica that is ready between its crashes, until it has stayed ready for a while.
     fn check_relapses(&mut self) {
         let rest = RECOVERED.saturating_sub(self.circumstances.waited);
@@ -544,6 +554,7 @@ impl<'a> Assessment<'a> {
         for (kind, reason) in [
             (SERVICES_REACHABLE, StatusReason::ServiceUnreachable),
             (PORTS_OPEN, StatusReason::PortNotOpened),
+            (OBJECTS_SYNCED, StatusReason::ObjectNotSynced),
             (SCALING_ACTIVE, StatusReason::ScalingImpaired),
         ] {
             if let Some(failing) = condition(view, kind, ConditionStatus::False) {

@@ -36,6 +36,8 @@ pub(in crate::acm) struct Lineage {
     pub(super) must_stop_first: BTreeSet<(ServiceName, u32)>,
     /// The replicas with `each` that are being taken from their places outside a rollout, as in a drain.
     pub(super) displaced: BTreeSet<(ServiceName, u32)>,
+    /// The autoscaled services without any replica, each with the clusters that may start one.
+    pub(super) scaled_to_zero: BTreeSet<(ServiceName, ClusterName)>,
 }
 
 impl Lineage {
@@ -82,8 +84,18 @@ impl Lineage {
                 && replica.is_displaced()
                 && services().any(|service| service.name == *name && service.spec.each().is_some())
         });
+        let mut scaled_to_zero = BTreeSet::new();
+        for ((service, _), replica) in &app.replicas {
+            if let Some(mandate) = &replica.mandate
+                && app.scaling(service).is_some()
+                && rows.iter().all(|row| row.service != *service)
+            {
+                scaled_to_zero.insert((service.clone(), mandate.cluster.clone()));
+            }
+        }
         Self {
             keeps_workloads,
+            scaled_to_zero,
             restored: if keeps_workloads { None } else { repeated.or_else(|| earlier.find(is_restored)) },
             failed_versions: names(&|service| app.has_stopped_rollout(service)),
             has_unfinished_waves: app.has_unfinished_waves(),

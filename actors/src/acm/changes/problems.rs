@@ -256,6 +256,19 @@ pub(super) fn failed_run(key: &AppKey, row: &ReplicaView) -> Problem {
     about(row, StatusReason::JobFailed, format!("the last run of job {} failed", replica_name(key, row)))
 }
 
+pub(super) fn unreachable_at_zero(key: &AppKey, service: &ServiceName, cluster: &ClusterName) -> Problem {
+    let message = format!(
+        "the state of service {service} of app {} is not known, because cluster {cluster} is unreachable; it was last \
+         scaled to zero",
+        app_name(key)
+    );
+    Problem {
+        service: Some(service.clone()),
+        cluster: Some(cluster.clone()),
+        ..Problem::new(StatusReason::ClusterUnreachable, message)
+    }
+}
+
 /// `home` is the field of the application's view, in which the standby that has answered follows the home's name.
 pub(super) fn unreachable_home(key: &AppKey, home: Option<&str>) -> Problem {
     let home = match home.and_then(|home| home.split(' ').next()) {
@@ -285,6 +298,9 @@ pub(super) fn of_app(key: &AppKey, reason: StatusReason, detail: &str) -> Proble
     let predicate = match reason {
         StatusReason::ServiceUnreachable => "cannot reach a Service that it calls",
         StatusReason::PortNotOpened => "has a node port that clients cannot reach",
+        StatusReason::ObjectNotSynced => {
+            "has a Kubernetes object that cannot be written as its manifest says"
+        }
         StatusReason::ScalingImpaired => "cannot be autoscaled",
         StatusReason::RolledBack => "was rolled back automatically, because its new version failed",
         _ => "lacks sources",

@@ -1,17 +1,20 @@
-//! Publishes the addresses whose calls fail on this node and the node ports that it cannot open, so that the
-//! application's status shows them. Only real calls count: probing every Service would cost traffic while the fleet is
-//! idle.
+//! Publishes the addresses whose calls fail on this node, the node ports that it cannot open and the Kubernetes objects
+//! that it cannot write, so that the application's status shows them. Only real calls count: probing every Service would
+//! cost traffic while the fleet is idle.
 //!
 //! Calls between pods of one cluster bypass the agents and are not seen. A private cluster reports no calls.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::peers::SharedState;
+use codeco_fabric::process::Member;
 use codeco_protocol::channels::ServiceKey;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip::{Fact, FactKey};
+use codeco_protocol::ids::{AppName, Namespace};
 use codeco_protocol::services::{Unreachable, UnreachableFact};
 use codeco_protocol::units::{BootTime, Micros};
 use parking_lot::Mutex;
@@ -41,10 +44,34 @@ pub struct Health {
     /// The Services that this node cannot offer at all, so that it sees no call to them.
     unavailable: Mutex<Vec<Unreachable>>,
     closed_ports: Mutex<Vec<Unreachable>>,
+    unsynced_objects: Mutex<Vec<Unreachable>>,
     changed: Notify,
 }
 
 impl Health {
+    /// Returns that of a member.
+    #[must_use]
+    pub fn of(member: &Member) -> Arc<Self> {
+        member.components.get::<Self>()
+    }
+
+    /// Replaces the reasons why objects differ from their manifests. One that lasts keeps its time.
+    pub fn set_unsynced_objects(&self, causes: &BTreeMap<(Namespace, AppName), String>) {
+        let known = self.unsynced_objects.lock().clone();
+        let entry = |((namespace, app), cause): (&(Namespace, AppName), &String)| {
+            let earlier =
+                known.iter().find(|it| it.namespace == namespace.as_str() && it.app == app.as_str());
+            Unreachable {
+                namespace: namespace.to_string(),
+                app: app.to_string(),
+                address: String::new(),
+                cause: cause.chars().take(CAUSE_LEN_MAX).collect(),
+                since: earlier.map_or(wall_now().0, |it| it.since),
+            }
+        };
+        self.replace(&self.unsynced_objects, first_of_each_app(causes.iter().map(entry).collect()));
+    }
+
     /// Replaces the Services that this node cannot offer to its replicas.
     pub fn set_unavailable(&self, services: Vec<Unreachable>) {
         self.replace(&self.unavailable, services);
@@ -106,7 +133,9 @@ impl Health {
                 !failures.is_empty()
             };
             let closed_ports = first_of_each_app(self.closed_ports.lock().clone());
-            let fact = UnreachableFact { entries: first_of_each_app(entries), closed_ports };
+            let unsynced_objects = self.unsynced_objects.lock().clone();
+            let fact =
+                UnreachableFact { entries: first_of_each_app(entries), closed_ports, unsynced_objects };
             let fact = (fact != UnreachableFact::default()).then(|| Fact::Extensions(Extensions::of(&fact)));
             shared_state.replace_fact(&FactKey::Unreachable, fact);
             if has_failures {

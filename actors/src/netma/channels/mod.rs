@@ -110,7 +110,7 @@ struct Lines {
 /// An agent's lines to other agents. Without flows it has no timer and sends nothing.
 pub struct Channels {
     /// The addresses whose calls fail.
-    pub health: Health,
+    pub health: Arc<Health>,
     member: Arc<Member>,
     receivers: Arc<dyn Receivers>,
     capacities: Capacities,
@@ -156,7 +156,7 @@ impl Channels {
         let flows = (descriptors.saturating_sub(DESCRIPTORS_KEPT) / 2).min(FLOWS_MAX);
         let trunks = member.shared_state.transport.accept_trunks();
         Arc::new(Self {
-            health: Health::default(),
+            health: Health::of(&member),
             scalers: Scalers::of(&member),
             member,
             receivers,

@@ -231,7 +231,8 @@ impl Steering {
             }
         });
         if scaled.count != count {
-            let message = format!("from {count} to {}: {why}", scaled.count);
+            let cluster = self.member.shared_state.own.cluster().map_or_default(ToString::to_string);
+            let message = format!("from {count} to {}: {why} (cluster {cluster})", scaled.count);
             record(&self.member, range, EventType::Normal, "Scaled", &message);
         }
     }

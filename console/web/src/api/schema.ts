@@ -246,6 +246,10 @@ export type StatusReason =
    */
   | "PortNotOpened"
   /**
+   * A Kubernetes object of the application differs from its manifest, and cannot be written.
+   */
+  | "ObjectNotSynced"
+  /**
    * The replica's cluster is unreachable. It may still be running.
    */
   | "ClusterUnreachable"

@@ -69,3 +69,18 @@ the right to read Secrets unasked. */ -}}
           name: {{ . }}
       {{- end }}
 {{- end -}}
+
+{{- define "codeco.objectRules" -}}
+# The objects that travel with applications. The hub gets them by name, and watches only their metadata.
+- apiGroups: [""]
+  resources: [configmaps, secrets, serviceaccounts, services]
+  verbs: [get, list, watch]
+- apiGroups: [networking.k8s.io]
+  resources: [ingresses, networkpolicies]
+  verbs: [get, list, watch]
+{{- range dig "objects" "furtherKinds" list .Values.applications }}
+- apiGroups: [{{ .apiGroup | quote }}]
+  resources: [{{ .resource }}]
+  verbs: [get, list, watch]
+{{- end }}
+{{- end -}}

@@ -25,19 +25,12 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create]
-  {{- if include "codeco.readsObjects" . }}
-  # The objects that travel with applications. The hub gets them by name, and watches only their metadata.
+  # The Pod Security level of an application's namespace.
   - apiGroups: [""]
-    resources: [configmaps, secrets, serviceaccounts, services]
-    verbs: [get, list, watch]
-  - apiGroups: [networking.k8s.io]
-    resources: [ingresses, networkpolicies]
-    verbs: [get, list, watch]
-  {{- range dig "objects" "furtherKinds" list .Values.applications }}
-  - apiGroups: [{{ .apiGroup | quote }}]
-    resources: [{{ .resource }}]
-    verbs: [get, list, watch]
-  {{- end }}
+    resources: [namespaces]
+    verbs: [get]
+  {{- if and (include "codeco.readsObjects" .) (not .Values.applications.namespaces) }}
+  {{- include "codeco.objectRules" . | nindent 2 }}
   {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -83,4 +76,34 @@ subjects:
   - kind: ServiceAccount
     name: {{ include "codeco.name" . }}
     namespace: {{ .Release.Namespace }}
+{{- if include "codeco.readsObjects" . }}
+{{- range .Values.applications.namespaces }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ include "codeco.name" $ }}-objects
+  namespace: {{ . | quote }}
+  labels:
+    {{- include "codeco.labels" $ | nindent 4 }}
+rules:
+  {{- include "codeco.objectRules" $ | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ include "codeco.name" $ }}-objects
+  namespace: {{ . | quote }}
+  labels:
+    {{- include "codeco.labels" $ | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: {{ include "codeco.name" $ }}-objects
+subjects:
+  - kind: ServiceAccount
+    name: {{ include "codeco.name" $ }}
+    namespace: {{ $.Release.Namespace }}
+{{- end }}
+{{- end }}
 {{- end }}

@@ -68,6 +68,10 @@ spec:
             {{- if .Values.applications.serve }}
             - name: CODECO_KUBECONFIG
               value: in-cluster
+            {{- with .Values.applications.namespaces }}
+            - name: CODECO_NAMESPACES
+              value: {{ join "," . | quote }}
+            {{- end }}
             {{- if not (include "codeco.readsObjects" .) }}
             - name: CODECO_SKIP_OBJECTS
               value: "true"

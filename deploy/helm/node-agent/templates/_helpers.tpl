@@ -120,8 +120,63 @@ codeco-standing-token
 {{- $kinds = append $kinds (dict "group" "gateway.networking.k8s.io" "resources" (list "httproutes" "grpcroutes")) }}
 {{- $kinds = append $kinds (dict "group" "monitoring.coreos.com" "resources" (list "servicemonitors" "podmonitors")) }}
 {{- range $objects.furtherKinds }}
+{{- /* Agents bind the claims of others too, so no policy may limit them to labelled ones. */}}
+{{- if ne .resource "persistentvolumeclaims" }}
 {{- $kinds = append $kinds (dict "group" .apiGroup "resources" (list .resource)) }}
 {{- end }}
 {{- end }}
+{{- end }}
 {{- $kinds | toJson }}
+{{- end -}}
+
+{{- /* What agents may do in the namespaces of applications. */ -}}
+{{- define "codeco.applicationRules" -}}
+- apiGroups: [""]
+  resources: [pods, services]
+  verbs: [create, patch, delete]
+- apiGroups: [""]
+  resources: [pods/log]
+  verbs: [get]
+{{- if .Values.pods.exec }}
+# `codeco exec`, and `codeco port-forward` to a pod's loopback.
+# A WebSocket begins with a GET, and newer API servers also ask for `create`.
+- apiGroups: [""]
+  resources: [pods/exec, pods/portforward]
+  verbs: [get, create]
+{{- end }}
+# Requests that follow learned usage.
+- apiGroups: [""]
+  resources: [pods/resize]
+  verbs: [patch]
+# The way from a pod to its agent, for channels to other clusters.
+- apiGroups: [discovery.k8s.io]
+  resources: [endpointslices]
+  verbs: [list, create, patch, delete]
+- apiGroups: [policy]
+  resources: [poddisruptionbudgets]
+  verbs: [create, patch, delete]
+{{- with include "codeco.objectKinds" . | fromJsonArray }}
+# Propagated objects. Their owners are revisions, and the garbage collector deletes them. Listing them finds drift, but
+# Secrets stay unreadable.
+{{- range . }}
+- apiGroups: [{{ .group | quote }}]
+  resources: [{{ join ", " .resources }}]
+  verbs: [create, patch]
+{{- if without .resources "secrets" }}
+- apiGroups: [{{ .group | quote }}]
+  resources: [{{ without .resources "secrets" | join ", " }}]
+  verbs: [list]
+{{- end }}
+{{- end }}
+- apiGroups: [apps]
+  resources: [controllerrevisions]
+  verbs: [create, delete]
+{{- end }}
+# Why a pod does not start.
+- apiGroups: [""]
+  resources: [events]
+  verbs: [list]
+- apiGroups: [""]
+  resources: [persistentvolumeclaims]
+  verbs: [list, create, patch]
 {{- end -}}

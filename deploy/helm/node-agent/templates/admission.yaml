@@ -25,6 +25,13 @@ spec:
         resources: [endpointslices]
         scope: "*"
         operations: [CREATE, UPDATE, DELETE]
+      {{- if .Values.namespaces }}
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [persistentvolumes]
+        scope: "*"
+        operations: [UPDATE]
+      {{- end }}
   matchConditions:
     - name: agent
       expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:{{ .Chart.Name }}'
@@ -54,6 +61,17 @@ spec:
         slice.endpoints[0].nodeName in request.userInfo.extra['authentication.kubernetes.io/node-name'])
       message: an agent may change the endpoints of its own node only
       reason: Forbidden
+    {{- with .Values.namespaces }}
+    - expression: request.resource.resource != 'pods' || request.namespace in {{ toJson . }} || variables.isPlaceholder
+      message: an agent may have only placeholder pods in its own namespace
+      reason: Forbidden
+    - expression: >-
+        request.resource.resource != 'persistentvolumes' || !has(dyn(oldObject).spec.claimRef) &&
+        has(dyn(object).spec.claimRef) && dyn(object).spec.claimRef['namespace'] in {{ toJson . }} &&
+        dyn(object).spec.persistentVolumeReclaimPolicy == dyn(oldObject).spec.persistentVolumeReclaimPolicy
+      message: an agent may only bind a free volume to a claim in its listed namespaces
+      reason: Forbidden
+    {{- end }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

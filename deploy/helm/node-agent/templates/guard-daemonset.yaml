@@ -108,7 +108,7 @@ spec:
               mountPath: /run/{{ $name }}
               readOnly: true
             {{- end }}
-      {{- with .Values.nodeSelector }}
+      {{- with merge (dict) (.Values.guard.nodeSelector | default dict) (.Values.nodeSelector | default dict) }}
       nodeSelector:
         {{- toYaml . | nindent 8 }}
       {{- end }}

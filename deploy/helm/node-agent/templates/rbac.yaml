@@ -1,3 +1,10 @@
+{{- $namespaces := .Values.namespaces | default list }}
+{{- if and $namespaces .Values.pods.place }}
+{{- fail "namespaces: pods.place needs permissions in all namespaces, so choose one of the two" }}
+{{- end }}
+{{- if has .Release.Namespace $namespaces }}
+{{- fail "namespaces: applications must not share the agents' namespace, which allows privileged pods" }}
+{{- end }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -7,8 +14,8 @@ metadata:
     {{- include "codeco.labels" . | nindent 4 }}
 automountServiceAccountToken: false
 ---
-# Exactly what an agent asks for: tests/stories/kubernetes_install compares this with what it does. Applications may be of
-# any namespace, so their pods may.
+# Exactly what an agent asks for: tests/stories/kubernetes_install compares this with what it does. To know a node's free
+# capacity it must read the pods of all namespaces, and the other kinds that it lists here tell no more than those.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -20,57 +27,27 @@ rules:
     resources: [nodes]
     verbs: [get, list, watch]
   - apiGroups: [""]
-    resources: [pods]
-    verbs: [list, watch, create, patch, delete]
+    resources: [pods, namespaces]
+    verbs: [list, watch]
   - apiGroups: [""]
-    resources: [pods/log]
-    verbs: [get]
-  {{- if .Values.pods.exec }}
-  # `codeco exec`, and `codeco port-forward` to a pod's loopback.
-  # A WebSocket begins with a GET, and newer API servers also ask for `create`.
-  - apiGroups: [""]
-    resources: [pods/exec, pods/portforward]
-    verbs: [get, create]
+    resources: [services]
+    verbs: [list]
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [list, watch]
+  {{- if include "codeco.objectKinds" . | fromJsonArray }}
+  - apiGroups: [apps]
+    resources: [controllerrevisions]
+    verbs: [list, watch]
   {{- end }}
-  # The use of pods, which a kubelet tells, and the requests of those that are admitted by it.
+  # The usage of pods, from a kubelet that --kubelet-ca verifies.
   - apiGroups: [""]
     resources: [nodes/metrics]
     verbs: [get]
-  - apiGroups: [""]
-    resources: [pods/resize]
-    verbs: [patch]
-  - apiGroups: [""]
-    resources: [namespaces]
-    verbs: [list, watch, create]
-  - apiGroups: [""]
-    resources: [services]
-    verbs: [list, create, patch, delete]
-  # The way from a pod to its agent, for channels to other clusters.
-  - apiGroups: [discovery.k8s.io]
-    resources: [endpointslices]
-    verbs: [create, patch, delete]
-  - apiGroups: [policy]
-    resources: [poddisruptionbudgets]
-    verbs: [list, watch, create, patch, delete]
-  {{- with include "codeco.objectKinds" . | fromJsonArray }}
-  # Objects that travel with applications. Their owners are revisions, and the garbage collector deletes them.
-  {{- range . }}
-  - apiGroups: [{{ .group | quote }}]
-    resources: [{{ join ", " .resources }}]
-    verbs: [create, patch]
-  {{- end }}
-  - apiGroups: [apps]
-    resources: [controllerrevisions]
-    verbs: [list, watch, create, delete]
-  {{- end }}
-  # Why a pod does not start.
-  - apiGroups: [""]
-    resources: [events]
-    verbs: [list]
   # Where a pod's volumes are, or can be made.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    verbs: [get, create, patch]
+    verbs: [get]
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [get, list, patch]
@@ -80,6 +57,12 @@ rules:
   - apiGroups: [storage.k8s.io]
     resources: [csistoragecapacities]
     verbs: [list]
+  {{- if not $namespaces }}
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [create]
+  {{- include "codeco.applicationRules" . | nindent 2 }}
+  {{- end }}
   # What it would do with pods of others, and how this cluster stands.
   - apiGroups: [codeco.he-codeco.eu]
     resources: [edgeclusters]
@@ -130,6 +113,16 @@ rules:
   - apiGroups: [qos-scheduler.siemens.com]
     resources: [networktopologies]
     verbs: [create, patch]
+  - apiGroups: [""]
+    resources: [serviceaccounts/token]
+    resourceNames: [{{ .Chart.Name }}-metrics]
+    verbs: [create]
+  {{- if and $namespaces (ne (toString .Values.placeholders) "false") }}
+  # Placeholders. The admission policy allows no other pod here.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [create, delete]
+  {{- end }}
   {{- if include "codeco.renewsToken" . }}
   # The join token for nodes that come later.
   - apiGroups: [""]
@@ -152,6 +145,70 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: {{ .Chart.Name }}
+    namespace: {{ .Release.Namespace }}
+{{- range $namespaces }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $.Chart.Name }}
+  namespace: {{ . | quote }}
+  labels:
+    {{- include "codeco.labels" $ | nindent 4 }}
+rules:
+  {{- include "codeco.applicationRules" $ | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $.Chart.Name }}
+  namespace: {{ . | quote }}
+  labels:
+    {{- include "codeco.labels" $ | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: {{ $.Chart.Name }}
+subjects:
+  - kind: ServiceAccount
+    name: {{ $.Chart.Name }}
+    namespace: {{ $.Release.Namespace }}
+{{- end }}
+---
+# A kubelet that cannot be verified sees only a token of this account.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ .Chart.Name }}-metrics
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "codeco.labels" . | nindent 4 }}
+automountServiceAccountToken: false
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ .Chart.Name }}-metrics
+  labels:
+    {{- include "codeco.labels" . | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [nodes/metrics]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ .Chart.Name }}-metrics
+  labels:
+    {{- include "codeco.labels" . | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ .Chart.Name }}-metrics
+subjects:
+  - kind: ServiceAccount
+    name: {{ .Chart.Name }}-metrics
     namespace: {{ .Release.Namespace }}
 {{- if eq (.Values.preset | default "") "openshift" }}
 ---

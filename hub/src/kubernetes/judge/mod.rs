@@ -9,8 +9,8 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::{
-    AppView, EventView, JobKind, PROGRESS_DEADLINE_DEFAULT, Readiness, ReplicaPhase, ReplicaView,
-    RolloutPhase,
+    AppView, EventView, JobKind, PROGRESS_DEADLINE_DEFAULT, Problem, Readiness, ReplicaPhase, ReplicaView,
+    RolloutPhase, StatusReason,
 };
 use codeco_protocol::ids::ClusterName;
 use codeco_protocol::units::{BootTime, Micros};
@@ -62,6 +62,9 @@ pub(super) enum Reason {
     Bypassed,
     HomeUnavailable,
     HubNotHeard,
+    ObjectsChanged,
+    ObjectNotSynced,
+    Deleting,
 }
 
 /// The source of all conditions of an object.
@@ -78,6 +81,10 @@ pub(super) struct Judgement {
 impl Judgement {
     fn new(stage: Stage, reason: Reason, message: String) -> Self {
         Self { acceptance: Acceptance::Taken, stage, reason, message, is_complete: false }
+    }
+
+    pub(super) fn reconciling(reason: Reason, message: String) -> Self {
+        Self::new(Stage::Reconciling, reason, message)
     }
 
     pub(super) fn stalled(reason: Reason, message: String) -> Self {
@@ -180,6 +187,12 @@ impl Sight<'_> {
         };
         let lacks_another = own().any(|replica| is_lacking(replica) && !is_unheard(replica, self.unheard));
         own().find(|replica| is_unheard(replica, self.unheard)).filter(|_| !lacks_another)
+    }
+
+    /// Returns the problem of a service that has no replica to be unreachable in its cluster's place.
+    fn unreachable_at_zero(&self) -> Option<&Problem> {
+        let is_at_zero = |it: &&Problem| it.reason == StatusReason::ClusterUnreachable && it.index.is_none();
+        self.app.problems.iter().find(is_at_zero)
     }
 
     /// Returns `true` if a replica is not heard although its cluster is.
@@ -288,6 +301,10 @@ impl Judge {
         let why = match &readiness {
             Readiness::Done if unheard.is_none() => {
                 *self = Self::new(now);
+                if let Some(problem) = sight.unreachable_at_zero() {
+                    let message = sight.message([problem.message.as_str()]);
+                    return Judgement::new(Stage::Unknown, Reason::ReplicasNotHeard, message);
+                }
                 let mut message = sight.message([]);
                 if sight.app.replicas_scheduled > 0 {
                     message += &format!(", counting {} between scheduled runs", sight.app.replicas_scheduled);
@@ -308,14 +325,21 @@ impl Judge {
         let failing = sight.replicas.iter().find(|it| is_failing(sight.app, it, self.restarts_of(it)));
         let crashing = failing.filter(|it| self.restarts_of(it) >= RESTARTS_FAILING).map(name_of);
         let cause = failing.map(ReplicaView::clause).or_else(|| self.lasting_rejection(sight));
-        self.note_trouble(now, cause.or_else(|| has_failed.then(|| why.clone())), crashing);
+        let cause = cause.or_else(|| has_failed.then(|| why.clone()));
+        let unsynced = sight.app.unsynced_object();
+        let reason = if cause.is_none() && unsynced.is_some() {
+            Reason::ObjectNotSynced
+        } else {
+            Reason::ReplicasFailing
+        };
+        self.note_trouble(now, cause.or_else(|| unsynced.map(str::to_owned)), crashing);
         if let Some(trouble) = &self.trouble {
             // A stopped rollout has used up the deadline already.
             let grace = if has_failed { sight.terms.grace().min(FAILURE_GRACE) } else { sight.terms.grace() };
             let has_lasted = trouble.seen_at.since(trouble.since) >= grace;
             let stage = if has_lasted { Stage::Stalled } else { Stage::Reconciling };
             let details = has_failed.then_some(why.as_str()).into_iter().chain([trouble.cause.as_str()]);
-            return Judgement::new(stage, Reason::ReplicasFailing, sight.message(details));
+            return Judgement::new(stage, reason, sight.message(details));
         }
         if unheard.is_some() || sight.waits_by_design() {
             self.progress_at = now;

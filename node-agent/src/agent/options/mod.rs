@@ -169,12 +169,12 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_EXTERNAL_GUARD")]
     pub external_guard: bool,
     /// Address of this node's kubelet, such as 127.0.0.1:10250. The `kubernetes` runtime reads the use of pods
-    /// there, with the credentials that it has for the API server [default: in a pod, the address that its Node
-    /// reports; otherwise none].
+    /// there [default: in a pod, the address that its Node reports; otherwise none].
     #[arg(long, env = "CODECO_KUBELET", value_name = "ADDRESS")]
     pub kubelet: Option<SocketAddr>,
-    /// PEM file with the authorities of the kubelet's certificate [default: none, and any certificate is accepted,
-    /// because many kubelets sign their own].
+    /// PEM file with the authorities of the kubelet's certificate. Without it, the kubelet gets only a token of the
+    /// service account codeco-node-agent-metrics; without that, it needs a certificate from the cluster's authority
+    /// before it sees the agent's token.
     #[arg(long, env = "CODECO_KUBELET_CA", value_name = "FILE")]
     pub kubelet_ca: Option<PathBuf>,
     /// Priority class of placeholder pods. With it, a leader keeps such a pod in its own namespace for each replica

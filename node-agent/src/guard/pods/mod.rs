@@ -4,8 +4,8 @@
 //! A kubelet starts and stops containers on its own, and keeps going without the agent, so it is not trusted.
 //! The guard regularly lists the container runtime's pods, which is called a scan. Any pod with this node's
 //! [`LABEL`] that the agent does not currently allow is killed, even if the kubelet has only just started it.
-//! The kubelet never restarts such pods (`restartPolicy: Never`), but a slow kubelet may start one for the
-//! first time after it was stopped. The next scan detects that within 200 ms.
+//! The kubelet never restarts such a pod once its sandbox has ended (`runtime/kubernetes/start_gate.rs`), but a slow
+//! kubelet may start one for the first time after it was stopped. The next scan detects that within 200 ms.
 //!
 //! A pod is stopped in two ways at once. Its processes are killed directly, which depends on no other
 //! component. The container runtime is also asked to stop the pod's sandbox, which confirms the stop and
@@ -41,6 +41,7 @@ use codeco_fabric::clock::boot_now;
 use codeco_protocol::api::ENV_FENCING_TOKEN;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::Workload;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::pidfd_send_signal;
 
 use self::allow_list::{PodAllowList, PodName, SCAN_INTERVAL_FAST};
@@ -133,12 +134,6 @@ impl Engine for Pods {
         let kill = signal == Signal::Kill;
         let Some(pod) = self.allow_list.mark_stopping(slot, kill).cloned() else { return };
         let sandboxes = self.processes.iter().filter(|(_, (owner, _))| *owner == pod);
-        let has_known_container =
-            sandboxes.clone().any(|(_, (_, processes))| processes.iter().any(|process| process.is_container));
-        // No scan has seen a container of this pod yet, so find its processes by their marks.
-        if let Some(workload) = self.allowed.get(slot).filter(|_| kill && !has_known_container) {
-            procfs::kill_marked(&marks_of(workload));
-        }
         for (sandbox, (_, processes)) in sandboxes {
             if kill {
                 kill_sandbox(sandbox, processes, &self.watch);
@@ -146,6 +141,10 @@ impl Engine for Pods {
                 let mains = processes.iter().filter(|process| process.is_container);
                 mains.for_each(|process| send_signal(process, rustix::process::Signal::TERM));
             }
+        }
+        // The kubelet may have started or restarted a container since the last scan.
+        if kill && let Some(workload) = self.allowed.get(slot) {
+            procfs::kill_marked(&marks_of(workload));
         }
         // Scan at once.
         self.next_scan_at = BootTime::default();
@@ -236,6 +235,10 @@ impl Pods {
                     guard_log!("the container runtime answers again");
                 }
                 self.processes.retain(|id, _| seen.iter().any(|found| found.sandbox == *id && found.alive));
+                // A container that keeps crashing would otherwise use up the guard's file descriptors.
+                self.processes
+                    .values_mut()
+                    .for_each(|(_, known)| known.retain(|process| !has_exited(process)));
                 if !new_processes.is_empty() {
                     self.fast_scan_until = now + FAST_SCAN_PERIOD;
                 }
@@ -287,6 +290,12 @@ fn kill_sandbox(sandbox: &str, processes: &[Process], watch: &Watch) {
     if watch.orders.send(Order::Stop(sandbox.to_owned())).is_err() {
         give_up();
     }
+}
+
+/// A pidfd becomes readable when its process exits (`pidfd_open(2)`).
+fn has_exited(process: &Process) -> bool {
+    let mut handle = [PollFd::new(&process.handle, PollFlags::IN)];
+    poll(&mut handle, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
 }
 
 fn send_signal(process: &Process, signal: rustix::process::Signal) {

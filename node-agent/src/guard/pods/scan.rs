@@ -111,6 +111,7 @@ impl PodScanner {
             }
         }
         let look_ups_left = self.look_ups_left.entry(sandbox.id.clone()).or_default();
+        look_ups_left.retain(|known, _| running.iter().any(|(_, id)| id == known));
         for (owner, id) in &running {
             let left = look_ups_left.entry(id.clone()).or_insert(LOOK_UPS_MAX);
             if *left == 0 {

@@ -7,14 +7,14 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Client, ResourceExt as _};
 use serde_json::{Value, json};
 
 use super::DesiredServices;
-use super::desired::Warnings;
+use super::drift::covers;
 use super::pods::{MANAGED_BY, MANAGER, labels_of};
+use super::reports::Warnings;
 use crate::kubernetes::call::{CallError, call};
 use crate::kubernetes::read;
 
@@ -70,10 +70,6 @@ fn changes(existing: &[PodDisruptionBudget], services: &DesiredServices) -> Chan
             continue;
         }
         let key = (namespace.to_string(), name);
-        let current = own.remove(&key).and_then(|budget| budget.spec.as_ref()?.min_available.clone());
-        if current == i32::try_from(desired.state.min_available).ok().map(IntOrString::Int) {
-            continue;
-        }
         let budget = json!({
             "apiVersion": "policy/v1",
             "kind": "PodDisruptionBudget",
@@ -85,7 +81,9 @@ fn changes(existing: &[PodDisruptionBudget], services: &DesiredServices) -> Chan
                 "unhealthyPodEvictionPolicy": "AlwaysAllow",
             },
         });
-        changes.insert(key, Some(budget));
+        if !own.remove(&key).is_some_and(|live| covers(&json!(live), &budget)) {
+            changes.insert(key, Some(budget));
+        }
     }
     changes.extend(own.into_keys().map(|key| (key, None)));
     changes
@@ -121,6 +119,9 @@ mod tests {
         let mut existing = vec![crate::kubernetes::from_json(written).unwrap()];
         assert_eq!(changes(&existing, &front(2)), Changes::new());
         assert_eq!(changes(&existing, &front(3))[&key].as_ref().unwrap()["spec"]["minAvailable"], 3);
+        let mut edited: Vec<PodDisruptionBudget> = existing.clone();
+        edited[0].spec.as_mut().unwrap().selector = None;
+        assert!(changes(&edited, &front(2))[&key].is_some());
         let deleted = Changes::from([(key, None)]);
         assert_eq!(changes(&existing, &front(0)), deleted);
 

@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::fenced::is_fenced;
 use super::objects::Provided;
+use super::pods::{Requests, Variant};
 use super::{Shared, pods, references, ways};
 use crate::kubernetes::call::{CallError, call};
 use crate::replica::copies;
@@ -50,11 +51,28 @@ impl From<CallError> for NotCreated {
     }
 }
 
+/// Returns the variants of a pod, the preferred one first.
+fn variants(gate_image: Option<&str>) -> impl Iterator<Item = Variant<'_>> {
+    let with = |gate_image| {
+        [Requests::Reserved, Requests::Manifest].map(|requests| Variant { requests, gate_image })
+    };
+    gate_image.into_iter().map(Some).chain([None]).flat_map(with)
+}
+
+/// Returns `true` if validation or admission has refused a pod, so that another variant may pass.
+fn is_about_the_pod(error: &CallError) -> bool {
+    matches!(error, CallError::Refused(400 | 403 | 422, message) if !message.contains(NO_ACCOUNT))
+}
+
+/// Each attempt's pod has another name, which would keep equal events from being merged.
+fn without_pod_name(workload: &Workload, message: &str) -> String {
+    message.replace(&format!("pods \"{}\"", pods::name_of(workload)), "its pod")
+}
+
 /// Returns the consequence of a failed request for the pod of `workload`.
 fn not_created(workload: &Workload, mut error: CallError) -> NotCreated {
-    // Each attempt's pod has another name, which would keep equal events from being merged.
     if let CallError::Refused(_, message) = &mut error {
-        *message = message.replace(&format!("pods \"{}\"", pods::name_of(workload)), "its pod");
+        *message = without_pod_name(workload, message);
     }
     match error {
         CallError::Refused(403, message) if message.contains(NO_ACCOUNT) => {
@@ -104,6 +122,7 @@ impl Shared {
         if let Some(taint) = self.taint_against(workload) {
             return Err(NotCreated::Rejected(format!("its node has the taint {taint}").into()));
         }
+        self.provide_claims(workload).await?;
         self.prepare_volumes(workload).await?;
         self.prepare_objects(workload).await
     }
@@ -139,27 +158,67 @@ impl Shared {
         Err(StartError::Rejected { replica: replica.clone(), reason })
     }
 
-    /// Applies the pod and returns its uid. Idempotent.
+    /// Applies the pod and returns its uid. A pod that the cluster refuses is tried without the parts that its manifest
+    /// does not ask for. Idempotent.
     async fn apply_pod(&self, workload: &Workload, objects: &Provided) -> Result<Option<String>, CallError> {
-        let namespace = workload.spec.namespace.as_str();
-        let owner = self.namespace_uid(namespace).await?;
-        // An invalid pod spec is refused with 422, as the API server would do.
-        let mut pod =
-            pods::pod_of(workload, &self.node, &owner).map_err(|reason| CallError::Refused(422, reason))?;
-        objects.apply_to(&mut pod["spec"]);
-        if self.state().has_sleep_hooks {
-            ways::delay_stop_signal(&mut pod["spec"], workload);
+        let owner = self.namespace_uid(workload.spec.namespace.as_str()).await?;
+        let gate_image = self.state().guarded.gate_image(workload);
+        let mut tried = Vec::new();
+        let mut refusal = None;
+        for variant in variants(gate_image.as_deref()) {
+            // An invalid pod spec is refused with 422, as the API server would do.
+            let mut pod = pods::pod_of(workload, &self.node, &owner, variant)
+                .map_err(|reason| CallError::Refused(422, reason))?;
+            objects.apply_to(&mut pod["spec"]);
+            if self.state().has_sleep_hooks {
+                ways::delay_stop_signal(&mut pod["spec"], workload);
+            }
+            if tried.contains(&pod) {
+                continue;
+            }
+            match self.send_pod(workload, &pod).await {
+                Err(error) if is_about_the_pod(&error) => refusal = Some(error),
+                Err(error) => return Err(error),
+                Ok(created) => {
+                    if let Some(refusal) = refusal {
+                        self.report_fallback(workload, variant, gate_image.is_some(), &refusal);
+                    }
+                    return Ok(created.uid());
+                }
+            }
+            tried.push(pod);
         }
+        Err(refusal.unwrap_or_else(|| CallError::Inconclusive("no pod was sent".to_owned())))
+    }
+
+    fn report_fallback(
+        &self,
+        workload: &Workload,
+        variant: Variant<'_>,
+        wanted_gate: bool,
+        refusal: &CallError,
+    ) {
+        let cause = without_pod_name(workload, &refusal.to_string());
+        if wanted_gate && variant.gate_image.is_none() {
+            self.warn_of_missing_gate(workload, &cause);
+        }
+        if variant.requests == Requests::Manifest {
+            let service = &workload.replica.service;
+            let message =
+                format!("{service} runs with its manifest's requests in place of learned ones: {cause}");
+            self.warn_once(workload, "LearnedRequestRefused", message);
+        }
+    }
+
+    async fn send_pod(&self, workload: &Workload, pod: &Value) -> Result<Pod, CallError> {
         self.clear_placeholders().await?;
         let (api, parameters) = (self.pods(workload), PatchParams::apply(pods::MANAGER).force());
-        let result =
-            match self.write(api.patch(&pods::name_of(workload), &parameters, &Patch::Apply(&pod))).await {
-                Err(CallError::Inconclusive(message)) if message.contains(UNTYPED) => {
-                    self.create_strictly(namespace, &pod).await
-                }
-                answer => answer,
-            };
-        Ok(result?.uid())
+        match self.write(api.patch(&pods::name_of(workload), &parameters, &Patch::Apply(pod))).await {
+            Err(CallError::Inconclusive(message)) if message.contains(UNTYPED) => {
+                self.create_strictly(workload.spec.namespace.as_str(), pod).await
+            }
+            answer => answer,
+        }
     }
 
     /// Creates a pod that cannot be applied. This accepts a variable or port that is listed twice

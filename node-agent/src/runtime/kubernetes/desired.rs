@@ -1,13 +1,11 @@
 //! The services that have replicas in this cluster, and the loop that keeps their Kubernetes objects up to
 //! date. The cluster's lead runs it, because only it knows all copies, including those moving between nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_fabric::evidence::NewEvent;
 use codeco_placement::lead::Lead;
-use codeco_protocol::api::EventType;
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 use codeco_protocol::messages::RunPhase;
 use codeco_protocol::workload::WorkloadSpec;
@@ -15,19 +13,19 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use tokio::sync::watch;
 
+use super::drift::CHECK_INTERVAL;
 use super::pods::{APP, MANAGED_BY, MANAGER, SERVICE};
+use super::reports::{Reporter, Unsynced, Warnings};
 use super::routing::{Presence, Router};
 use super::{Shared, budgets, names, revisions};
 use crate::kubernetes::call::{CallError, call};
 
-/// Resync interval, in case an object was changed or deleted externally.
+/// Interval between the rounds of a cluster without services, and the longest wait after a round.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
 /// Retry delay after a failure.
 const RETRY: Duration = Duration::from_secs(2);
 /// Pause after a round, in which the changes of a burst collect.
 const PAUSE: Duration = Duration::from_millis(250);
-/// Maximum number of remembered warnings.
-const WARNINGS_MAX: usize = 1_024;
 
 /// A service with replicas in this cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -154,55 +152,6 @@ pub(super) fn update(current: &mut Option<DesiredServices>, lead: Option<&Lead>)
     !is_unchanged
 }
 
-/// The warnings that were given already, so that each round does not repeat them.
-#[derive(Debug, Default)]
-pub(super) struct Warnings(BTreeSet<String>);
-
-impl Warnings {
-    /// Returns `true` for a warning that was not given before.
-    pub(super) fn is_new(&mut self, warning: String) -> bool {
-        if self.0.len() >= WARNINGS_MAX {
-            self.0.clear();
-        }
-        self.0.insert(warning)
-    }
-
-    /// Records an event about an application, once.
-    pub(super) fn record(
-        &mut self,
-        shared: &Shared,
-        about: (&Namespace, &AppName),
-        reason: &'static str,
-        message: String,
-    ) {
-        self.record_for_version(shared, about, (0, 0), reason, message);
-    }
-
-    /// Records an event once for each version of an application, which is a number of its life and its generation.
-    /// A hub copies only the events that are newer than a change.
-    pub(super) fn record_for_version(
-        &mut self,
-        shared: &Shared,
-        (namespace, app): (&Namespace, &AppName),
-        (life, generation): (u64, u64),
-        reason: &'static str,
-        message: String,
-    ) {
-        let Some(member) = shared.member.get() else { return };
-        if self.is_new(format!("{namespace}/{app} {life} {generation}: {message}")) {
-            tracing::warn!(%namespace, %app, "{message}");
-            let event = NewEvent {
-                kind: EventType::Warning,
-                reason,
-                object_kind: "App",
-                object: app.to_string(),
-                message,
-            };
-            member.events.record_in(Some(namespace.clone()), event);
-        }
-    }
-}
-
 impl Shared {
     /// Lists the pods of a service on all nodes.
     pub(super) async fn pods_of(
@@ -232,17 +181,20 @@ pub(super) struct Pace {
 
 impl Pace {
     /// Waits after a round with this result, or until `wanted` changes. Returns `false` once its sender is gone.
+    /// `has_objects` makes the rounds frequent enough to find drift.
     pub(super) async fn wait<T>(
         &mut self,
         round: Option<Result<Progress, CallError>>,
+        has_objects: bool,
         wanted: &mut watch::Receiver<T>,
     ) -> bool {
         let is_waiting = matches!(round, Some(Ok(Progress::Waiting)));
+        let longest = if has_objects { CHECK_INTERVAL } else { RESYNC_INTERVAL };
         let wait = match round {
             None => Duration::MAX,
-            Some(Ok(Progress::Settled)) => RESYNC_INTERVAL,
+            Some(Ok(Progress::Settled)) => longest,
             Some(Ok(Progress::Waiting)) => {
-                RETRY.saturating_mul(2_u32.saturating_pow(self.waits)).min(RESYNC_INTERVAL)
+                RETRY.saturating_mul(2_u32.saturating_pow(self.waits)).min(longest)
             }
             Some(Err(error)) => {
                 tracing::debug!(%error, "not all objects of the leader are up to date; trying again");
@@ -266,6 +218,7 @@ pub(super) async fn maintain(shared: Arc<Shared>, mut wanted: watch::Receiver<Op
     let mut router = Router::default();
     loop {
         let services = wanted.borrow_and_update().clone();
+        let has_objects = services.as_ref().is_some_and(|services| !services.is_empty());
         let round = if let Some(services) = services {
             let called = router.decide(&shared, &services);
             let named = names::reconcile(&shared, &services, &called, &mut holders, &mut warnings).await;
@@ -279,12 +232,19 @@ pub(super) async fn maintain(shared: Arc<Shared>, mut wanted: watch::Receiver<Op
             router = Router::default();
             None
         };
+        let unsynced = warnings.take_unsynced();
+        match round {
+            None => shared.publish_unsynced(Reporter::Services, Unsynced::new()),
+            // A round that has failed may have missed an object that is still wrong.
+            Some(Err(_)) if unsynced.is_empty() => {}
+            Some(_) => shared.publish_unsynced(Reporter::Services, unsynced),
+        }
         let backends_changed = async {
             tokio::time::sleep(PAUSE).await;
             router.changed().await;
         };
         tokio::select! {
-            is_wanted = pace.wait(round, &mut wanted) => if !is_wanted { return },
+            is_wanted = pace.wait(round, has_objects, &mut wanted) => if !is_wanted { return },
             () = backends_changed => {}
         }
     }

@@ -2,11 +2,11 @@
 //! node kills their pods when the lease expires (`guard::pods`). It also kills any such pod that the agent
 //! has not registered with it. A run is one copy of a replica under one fencing token.
 //!
-//! The kubelet never restarts their containers. To restart one, the agent deletes the pod after a growing
-//! back-off. A new pod is then created, as for any pod that has disappeared. Jobs with a `backoffLimit` are
-//! retried in the same way.
+//! The kubelet restarts their containers only behind a [`start_gate`]. Without one, or once it has closed, the agent
+//! deletes the pod after a growing back-off. A new pod is then created, as for any pod that has disappeared. Jobs with
+//! a `backoffLimit` are retried in the same way.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,6 +23,7 @@ use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::{Notify, mpsc, watch};
 
 use super::pod_watch::State;
+use super::start_gate::{self, Closed};
 use super::{Shared, pod_status, pods};
 use crate::replica::copies;
 use crate::replica::supervisor::BackOff;
@@ -52,6 +53,10 @@ pub(super) struct GuardedReplicas {
     /// For each replica, the token that the guard knows, and `true` if the guard allows it to run.
     registered: BTreeMap<ReplicaId, (Token, bool)>,
     back_offs: BTreeMap<ReplicaId, (Token, BackOff)>,
+    /// The replicas whose start gate could not run on this node.
+    broken_gates: BTreeSet<ReplicaId>,
+    /// The image of this agent's own pod.
+    pub(super) agent_image: Option<String>,
 }
 
 /// The guard of the node.
@@ -149,6 +154,14 @@ impl GuardedReplicas {
         };
         Self { registered: listed.iter().map(entry).collect(), ..Self::default() }
     }
+
+    /// Returns the image for the start gate of a new pod, if it is to have one.
+    pub(super) fn gate_image(&self, workload: &Workload) -> Option<String> {
+        if !start_gate::is_useful_for(workload) || self.broken_gates.contains(&workload.replica) {
+            return None;
+        }
+        self.agent_image.clone()
+    }
 }
 
 /// Returns the pod name that [`guard_workload`] has stored in the workload.
@@ -218,6 +231,7 @@ impl Shared {
         let guarded = &mut self.state().guarded;
         if guarded.registered.get(replica).is_some_and(|(registered, _)| *registered <= token) {
             guarded.registered.remove(replica);
+            guarded.broken_gates.remove(replica);
         }
         if guarded.back_offs.get(replica).is_some_and(|(known, _)| *known <= token) {
             guarded.back_offs.remove(replica);
@@ -268,11 +282,25 @@ impl Shared {
         self.emit(&replica, token, RuntimeEventKind::LeaseExpired);
     }
 
+    pub(super) fn warn_of_missing_gate(&self, workload: &Workload, cause: &str) {
+        let message = format!(
+            "a crash of one container of {} replaces its whole pod and empties its emptyDir volumes, because the init \
+             container {} cannot run: {cause}",
+            workload.replica.service,
+            start_gate::NAME
+        );
+        self.warn_once(workload, "RestartsWholePod", message);
+    }
+
     /// Schedules the restart of an exited container: after a back-off, deletes its pod so that a new one is
     /// created.
     pub(super) fn schedule_restart(self: &Arc<Self>, workload: &Workload, pod: &Pod) {
         let Some((container, exit)) = pod_status::container_to_retry(pod, workload) else { return };
         let (replica, token) = (workload.replica.clone(), workload.token);
+        if let Some(Closed::Broken(_)) = start_gate::closed(pod) {
+            self.state().guarded.broken_gates.insert(replica.clone());
+            self.warn_of_missing_gate(workload, &super::unready::reason(pod, true).unwrap_or_default());
+        }
         let (delay, run_length) = {
             let mut state = self.state();
             let Some(run) = state.run_mut(workload) else { return };

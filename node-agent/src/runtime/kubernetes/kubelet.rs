@@ -3,6 +3,9 @@
 //! `/metrics/resource` is small, has the time of each sample in milliseconds, and needs only the right
 //! `nodes/metrics`. The way through the API server would need `nodes/proxy`, which also runs commands in any pod
 //! (`GetRequestAttributes` in Kubernetes' pkg/kubelet/server/auth.go).
+//!
+//! Many kubelets sign their own certificate, so they cannot be verified. Such a kubelet sees only the token of an account
+//! that has no other right.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -10,15 +13,20 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use codeco_fabric::clock::{boot_now, wall_now};
-use codeco_fabric::kubernetes::{IN_CLUSTER, kubelet_client};
+use codeco_fabric::kubernetes::{IN_CLUSTER, KubeletTrust, kubelet_client};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 use codeco_protocol::usage::Reading;
 use futures::AsyncReadExt as _;
-use kube::Client;
+use k8s_openapi::api::authentication::v1::TokenRequest;
+use k8s_openapi::api::core::v1::ServiceAccount;
+use kube::api::PostParams;
+use kube::{Api, Client};
+use tokio::time::Instant;
 use tonic::codegen::http::Request;
 
 use super::{Shared, pod_meter};
+use crate::kubernetes::call::call;
 
 /// Timeout of one request, including its connection.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -26,14 +34,24 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 const ANSWER_LEN_MAX: u64 = 4 << 20;
 /// Number of failures in a row after which the node counts as unmeasured. A kubelet may only be restarting.
 const FAILURES_MAX: u32 = 3;
+/// The account in the agent's namespace that may only read kubelets' metrics.
+const METRICS_ACCOUNT: &str = "codeco-node-agent-metrics";
+/// Time after which a client is replaced. A token lasts an hour by default, and at least ten minutes.
+const CLIENT_LIFETIME: Duration = Duration::from_mins(8);
 
 /// The way to the node's kubelet.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KubeletSettings {
     /// Its address. An agent in a pod defaults to the one that its Node reports.
     pub address: Option<SocketAddr>,
-    /// A file with the authorities of its certificate. Without one, any certificate is accepted.
+    /// A file with the authorities of its certificate.
     pub ca: Option<PathBuf>,
+}
+
+struct Connection {
+    address: SocketAddr,
+    client: Client,
+    since: Instant,
 }
 
 /// The kubelet of this node.
@@ -41,18 +59,20 @@ pub(super) struct Kubelet {
     /// The kubeconfig whose credentials it is shown.
     credentials: String,
     settings: KubeletSettings,
-    client: tokio::sync::Mutex<Option<(SocketAddr, Client)>>,
+    api_server: Client,
+    connection: tokio::sync::Mutex<Option<Connection>>,
     /// Failures since the last answer.
     failures: AtomicU32,
 }
 
 impl Kubelet {
-    pub(super) fn new(credentials: &str, settings: KubeletSettings) -> Self {
+    pub(super) fn new(credentials: &str, api_server: Client, settings: KubeletSettings) -> Self {
         let failures = AtomicU32::new(0);
         Self {
             credentials: credentials.to_owned(),
             settings,
-            client: tokio::sync::Mutex::default(),
+            api_server,
+            connection: tokio::sync::Mutex::default(),
             failures,
         }
     }
@@ -76,16 +96,33 @@ impl Kubelet {
         answer.map_err(|problem| format!("its kubelet at {address}: {problem}"))
     }
 
-    async fn ask(&self, address: SocketAddr) -> Result<String, String> {
-        let mut known = self.client.lock().await;
-        // A request that fails or times out drops its client, so that the next one reads the files anew.
-        let client = match known.take().filter(|(known, _)| *known == address) {
-            Some((_, client)) => client,
-            None => kubelet_client(&self.credentials, address, self.settings.ca.as_deref()).await?,
+    async fn connect(&self, address: SocketAddr) -> Result<Connection, String> {
+        let trust = if let Some(file) = &self.settings.ca {
+            KubeletTrust::Authorities(file)
+        } else {
+            let accounts = Api::<ServiceAccount>::default_namespaced(self.api_server.clone());
+            let (parameters, request) = (PostParams::default(), TokenRequest::default());
+            match call(accounts.create_token_request(METRICS_ACCOUNT, &parameters, &request)).await {
+                Ok(answer) => KubeletTrust::Unverified(answer.status.map_or_default(|status| status.token)),
+                Err(error) if error.is_refusal() => KubeletTrust::ClusterAuthority,
+                Err(error) => return Err(error.to_string()),
+            }
         };
+        let client = kubelet_client(&self.credentials, address, trust).await?;
+        Ok(Connection { address, client, since: Instant::now() })
+    }
+
+    async fn ask(&self, address: SocketAddr) -> Result<String, String> {
+        let mut known = self.connection.lock().await;
+        // A request that fails or times out drops its client, so that the next one reads the files anew.
+        let connection =
+            match known.take().filter(|it| it.address == address && it.since.elapsed() < CLIENT_LIFETIME) {
+                Some(connection) => connection,
+                None => self.connect(address).await?,
+            };
         let request =
             Request::get("/metrics/resource").body(Vec::new()).map_err(|error| error.to_string())?;
-        let answer = client.request_stream(request).await.map_err(|error| match error {
+        let answer = connection.client.request_stream(request).await.map_err(|error| match error {
             kube::Error::Api(status) if matches!(status.code, 401 | 403) => {
                 "it refuses the agent, whose account needs the right to get nodes/metrics".to_owned()
             }
@@ -97,7 +134,7 @@ impl Kubelet {
         {
             return Err(format!("its answer exceeds {ANSWER_LEN_MAX} bytes"));
         }
-        *known = Some((address, client));
+        *known = Some(connection);
         Ok(text)
     }
 }

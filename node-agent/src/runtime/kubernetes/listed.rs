@@ -6,21 +6,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_fabric::clock::boot_now;
-use codeco_protocol::messages::Rejection;
 use codeco_protocol::objects::{Need, ObjectName};
-use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::{Workload, WorkloadSpec};
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use kube::ResourceExt as _;
 
 use super::create::NotCreated;
-use super::desired::{Progress, Warnings};
+use super::desired::Progress;
+use super::drift::object_refusal;
+use super::reports::Warnings;
 use super::revisions::update_name_of;
 use super::{DesiredServices, Shared, pods};
-
-/// Time for which the objects of an update are not checked again, so that a burst of rounds costs few requests.
-const RECHECK_AFTER: Micros = Micros::from_secs(60);
 
 /// Returns the specification with the newest in-place update of each application, by namespace and name.
 pub(super) fn newest_updates(services: &DesiredServices) -> BTreeMap<(&str, &str), &WorkloadSpec> {
@@ -34,14 +30,18 @@ pub(super) fn newest_updates(services: &DesiredServices) -> BTreeMap<(&str, &str
     newest
 }
 
-/// The updates that this leader has applied recently.
+/// The updates that this leader has applied.
 #[derive(Debug, Default)]
 pub(super) struct Updates {
-    /// By the uid of the update revision, which changes if the namespace is deleted and comes back.
-    applied_at: BTreeMap<String, BootTime>,
+    /// The uids of their revisions, which change if the namespace is deleted and comes back.
+    applied: BTreeSet<String>,
 }
 
 impl Updates {
+    pub(super) fn forget_all_but(&mut self, revisions: &[ControllerRevision]) {
+        self.applied.retain(|uid| revisions.iter().any(|it| it.metadata.uid.as_ref() == Some(uid)));
+    }
+
     /// Applies the update in `spec`, given the revisions that its application has. A refusal by the API server becomes
     /// an event.
     pub(super) async fn reconcile(
@@ -51,30 +51,26 @@ impl Updates {
         revisions: &[&ControllerRevision],
         warnings: &mut Warnings,
     ) -> Progress {
-        let now = boot_now();
-        self.applied_at.retain(|_, at| now.since(*at) < RECHECK_AFTER);
         let name = update_name_of(spec);
         let uid = revisions.iter().find(|it| it.name_any() == name).and_then(|it| it.uid());
         let has_no_objects = revisions.is_empty() && spec.carried_for(Need::Listed).next().is_none();
-        if has_no_objects || uid.is_some_and(|uid| self.applied_at.contains_key(&uid)) {
+        if has_no_objects || uid.is_some_and(|uid| self.applied.contains(&uid)) {
             return Progress::Settled;
         }
         match apply(shared, spec).await {
             Ok(uid) => {
-                self.applied_at.insert(uid, now);
+                self.applied.insert(uid);
                 return Progress::Settled;
             }
             Err(NotCreated::Later(reason)) => {
                 tracing::debug!(app = %spec.app, reason, "an object is not updated yet");
             }
             Err(NotCreated::Rejected(reason)) => {
-                let message = match reason {
-                    Rejection::NoObject(message) => message,
-                    other => other.to_string(),
-                };
+                let message = object_refusal(reason);
                 let version = spec.in_place_version().unwrap_or_default();
                 let version = (version.epoch, version.generation);
                 let about = (&spec.namespace, &spec.app);
+                warnings.note_unsynced(about, &message);
                 warnings.record_for_version(shared, about, version, "ObjectNotUpdated", message);
             }
         }

@@ -37,12 +37,16 @@
 //! | `ways` | the wait of a new pod for those endpoints |
 //! | `budgets` | their disruption budgets |
 //! | `placeholders` | the pods for which an autoscaler adds nodes |
-//! | `fenced` | replicas that must run at most once, and their guard |
+//! | `fenced`, `start_gate` | replicas that must run at most once, their guard, and the restarts of their containers |
+//! | `drift`, `pod_drift` | undo edits and deletions in the cluster |
+//! | `reports`, `checks` | events and conditions about objects; the checks of `codeco doctor` |
 
 mod budgets;
+mod checks;
 mod command;
 mod create;
 mod desired;
+mod drift;
 mod endpoints;
 mod fenced;
 mod kubelet;
@@ -56,6 +60,7 @@ mod objects;
 mod outbox;
 mod output;
 mod placeholders;
+mod pod_drift;
 mod pod_meter;
 mod pod_resources;
 mod pod_status;
@@ -63,12 +68,14 @@ mod pod_watch;
 mod pods;
 mod ports;
 mod references;
+mod reports;
 mod requests;
 mod resize;
 mod revisions;
 mod routing;
 mod slices;
 mod sources;
+mod start_gate;
 mod unready;
 mod volumes;
 mod ways;
@@ -76,6 +83,7 @@ mod ways;
 pub(crate) use pods::{name_of as pod_name, run_of};
 pub(crate) use routing::cluster_service_of;
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -124,8 +132,6 @@ use fenced::{Guard, GuardedReplicas};
 
 /// Maximum number of concurrent write requests. Each uses a connection.
 const WRITES_MAX: usize = 16;
-/// Timeout of the check of the API server. The member that asks for a node's checks waits little longer.
-const CHECK_TIMEOUT: Duration = Duration::from_millis(900);
 /// Time beyond its grace period that a pod may take to disappear.
 const DELETION_SLACK: Duration = Duration::from_secs(20);
 
@@ -175,8 +181,9 @@ struct Shared {
     events: Outbox,
     /// The member whose log gets the events about the lead's objects, and whose facts get the node's addresses.
     member: OnceLock<Arc<Member>>,
-    /// The warnings about travelling objects that this node has given.
-    shadowed: Mutex<desired::Warnings>,
+    /// The warnings about its own pods and their objects that this node has given.
+    warnings: Mutex<reports::Warnings>,
+    unsynced: Mutex<BTreeMap<reports::Reporter, reports::Unsynced>>,
     state: Mutex<State>,
     /// The node's guard, or the reason why there is none.
     guard: Result<Guard, String>,
@@ -198,19 +205,9 @@ impl std::fmt::Debug for Shared {
 }
 
 impl KubernetesRuntime {
-    /// Has `codeco doctor` check that this agent can read its node.
-    pub(crate) fn offer_check(&self, member: &codeco_fabric::process::Member) {
-        let nodes = Api::<Node>::all(self.shared.client.clone());
-        let name = self.shared.node.clone();
-        codeco_actors::acm::doctor::set_api_server_check(member, move || {
-            let (nodes, name) = (nodes.clone(), name.clone());
-            Box::pin(async move {
-                let did = "read its Node from the API server";
-                let if_late = codeco_protocol::api::Verdict::Warning;
-                codeco_fabric::kubernetes::check_api_server(did, nodes.get(&name), CHECK_TIMEOUT, if_late)
-                    .await
-            })
-        });
+    /// Gives `codeco doctor` this runtime's checks.
+    pub(crate) fn offer_check(&self, member: &Member) {
+        checks::offer(member, &self.shared, self.services.subscribe());
     }
 
     /// Connects to the API server and adopts the managed pods that already run on the node. Returns the
@@ -242,11 +239,12 @@ impl KubernetesRuntime {
             client: client.clone(),
             node: node.to_owned(),
             kubeconfig: from.to_owned(),
-            kubelet: Kubelet::new(from, kubelet),
+            kubelet: Kubelet::new(from, client.clone(), kubelet),
             parcels,
             events: Outbox::new(events),
             member: OnceLock::new(),
-            shadowed: Mutex::default(),
+            warnings: Mutex::default(),
+            unsynced: Mutex::default(),
             state: Mutex::default(),
             guard,
             watch_events: watch::Sender::default(),
@@ -292,6 +290,9 @@ impl KubernetesRuntime {
         let shared = Arc::clone(&self.shared);
         let wanted = self.services.subscribe();
         children.push(loop_child("services", move || desired::maintain(Arc::clone(&shared), wanted.clone())));
+        let shared = Arc::clone(&self.shared);
+        let wanted = self.services.subscribe();
+        children.push(loop_child("drift", move || drift::maintain(Arc::clone(&shared), wanted.clone())));
         let shared = Arc::clone(&self.shared);
         let wanted = self.placeholders.subscribe();
         children.push(loop_child("placeholders", move || {

@@ -19,20 +19,21 @@ use codeco_protocol::services::Origin;
 use codeco_protocol::workload::WorkloadSpec;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::ResourceExt as _;
-use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams, Preconditions};
+use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
 use serde_json::{Value, json};
 
-use super::desired::{Progress, Warnings};
+use super::desired::Progress;
+use super::drift::covers;
 use super::pod_status;
 use super::pods::{self, APP, MANAGED_BY, MANAGER, SERVICE};
 use super::ports::{self, Version};
-use super::routing::{Called, DRAINING, Routing};
+use super::reports::Warnings;
+use super::routing::{Called, Routing};
 use super::slices::channel_ports;
 use super::{DesiredService, DesiredServices, Shared};
 use crate::kubernetes::call::{CallError, call};
 
-/// Annotation with the plan that a Service was made from. The live spec cannot be compared, because the API
-/// server fills in many defaults.
+/// Annotation with the plan that a Service was made from. It tells which fields a new plan removes.
 const MADE_FROM: &str = "codeco.he-codeco.eu/made-from";
 /// Reason of the events about a Service that is not as its manifest says.
 const NOT_MADE: &str = "ServiceNotMade";
@@ -61,6 +62,21 @@ struct Claim<'a> {
 }
 
 impl Claim<'_> {
+    /// Reports that the application lacks this Service, or its ports.
+    fn report(&self, shared: &Shared, warnings: &mut Warnings, message: String) {
+        warnings.note_unsynced((self.namespace, self.app), &message);
+        self.warn(shared, warnings, message);
+    }
+
+    /// Returns `true` if a Service of somebody else selects this service's pods, and so does the job of ours.
+    fn is_served_by(&self, foreign: &Service) -> bool {
+        let Some(spec) = self.local.and_then(DesiredService::newest) else { return false };
+        let labels = pods::service_labels(spec, self.service.as_str());
+        let selector = foreign.spec.as_ref().and_then(|spec| spec.selector.as_ref());
+        selector
+            .is_some_and(|it| !it.is_empty() && it.iter().all(|(key, value)| labels.get(key) == Some(value)))
+    }
+
     fn warn(&self, shared: &Shared, warnings: &mut Warnings, message: String) {
         let generation = self.local.and_then(DesiredService::newest).map_or(0, |spec| spec.generation);
         let version = (self.local.map_or(0, |desired| desired.state.created), generation);
@@ -86,6 +102,8 @@ fn is_listed(services: &DesiredServices, (namespace, app): (&str, &str), name: &
 enum Step {
     Create(Key, Value),
     Update(Key, Value),
+    /// An update that undoes an edit.
+    Restore(Key, Value),
     Remove(Key, Option<String>),
 }
 
@@ -111,7 +129,7 @@ pub(super) async fn reconcile(
     for (key, loser) in losers {
         let holder = holders.get(&key).map_or("", String::as_str);
         let message = format!("the Service {} belongs to application {holder}; set service.name", key.1);
-        loser.warn(shared, warnings, message);
+        loser.report(shared, warnings, message);
     }
     let mut progress = Progress::Settled;
     for (key, claim) in &mut claims {
@@ -131,35 +149,46 @@ pub(super) async fn reconcile(
     }
     for (key, loser) in add_exposed(&mut claims) {
         let message = format!("its ports stay closed, because another service has the name {}", key.1);
-        loser.warn(shared, warnings, message);
+        loser.report(shared, warnings, message);
     }
     if awaits_a_deletion(&existing, &claims) {
         progress = Progress::Waiting;
     }
     let mut first_error = None;
     for step in steps(&existing, &claims, services) {
-        let (Step::Create(key, _) | Step::Update(key, _) | Step::Remove(key, _)) = &step;
-        match (carry_out(shared, &step).await, claims.get(key)) {
-            // The Service that this one replaces is not gone yet.
-            (Err(CallError::Refused(409, _)), _)
-                if matches!(step, Step::Create(..)) && existing.contains_key(key) =>
-            {
-                progress = Progress::Waiting;
+        let (Step::Create(key, _) | Step::Update(key, _) | Step::Restore(key, _) | Step::Remove(key, _)) =
+            &step;
+        // A Service that is not ours is left alone. It may be one that was listed until now, and that the garbage
+        // collector is about to delete.
+        if matches!(step, Step::Create(..))
+            && !existing.contains_key(key)
+            && let Some(foreign) = service_named(shared, key).await?
+        {
+            progress = Progress::Waiting;
+            let Some(claim) = claims.get(key).filter(|claim| claim.needs_service(&key.1, services)) else {
+                continue;
+            };
+            let message =
+                format!("the cluster has its own Service {}; delete it, or set service.name", key.1);
+            if claim.is_served_by(&foreign) {
+                claim.warn(shared, warnings, message);
+            } else {
+                claim.report(shared, warnings, message);
             }
-            // A Service that is not ours has the name, and is left alone. It may be one that was listed until
-            // now, and that the garbage collector is about to delete.
-            (Err(CallError::Refused(409, _)), claim) if matches!(step, Step::Create(..)) => {
-                progress = Progress::Waiting;
-                if let Some(claim) = claim.filter(|claim| claim.needs_service(&key.1, services)) {
-                    let message =
-                        format!("the cluster has its own Service {}; delete it, or set service.name", key.1);
-                    claim.warn(shared, warnings, message);
-                }
+            continue;
+        }
+        match (carry_out(shared, &step).await, claims.get(key)) {
+            (Ok(()), Some(claim)) if matches!(step, Step::Restore(..)) => {
+                shared.report_restored((claim.namespace, claim.app), &format!("Service/{}", key.1));
+            }
+            // The Service that this one replaces is not gone yet.
+            (Err(CallError::Refused(409, _)), _) if matches!(step, Step::Create(..)) => {
+                progress = Progress::Waiting
             }
             // A namespace that is being deleted returns with its pods, and a node port may become free.
             (Err(error), Some(claim)) if error.is_refusal() && !error.is_missing() => {
                 let message = format!("the Service {} was not written: {error}", key.1);
-                claim.warn(shared, warnings, message);
+                claim.report(shared, warnings, message);
                 progress = Progress::Waiting;
             }
             (result, _) => first_error = first_error.or(result.err()),
@@ -186,6 +215,11 @@ fn awaits_a_deletion(existing: &BTreeMap<Key, Service>, claims: &BTreeMap<Key, C
     existing.iter().any(|(key, it)| it.metadata.deletion_timestamp.is_some() && claims.contains_key(key))
 }
 
+async fn service_named(shared: &Shared, (namespace, name): &Key) -> Result<Option<Service>, CallError> {
+    let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
+    Ok(call(Api::<Service>::namespaced(shared.client.clone(), namespace).list(&by_name)).await?.items.pop())
+}
+
 async fn carry_out(shared: &Shared, step: &Step) -> Result<(), CallError> {
     let api = |key: &Key| Api::<Service>::namespaced(shared.client.clone(), &key.0);
     match step {
@@ -194,7 +228,7 @@ async fn carry_out(shared: &Shared, step: &Step) -> Result<(), CallError> {
                 .map_err(|e| CallError::Refused(422, e.to_string()))?;
             call(api(key).create(&PostParams::default(), &service)).await.map(drop)
         }
-        Step::Update(key, patch) => {
+        Step::Update(key, patch) | Step::Restore(key, patch) => {
             call(api(key).patch(&key.1, &PatchParams::default(), &Patch::Merge(patch))).await.map(drop)
         }
         Step::Remove(key, uid) => {
@@ -439,7 +473,9 @@ fn steps(
         {
             steps.extend([Step::Remove(key.clone(), service.uid()), Step::Create(key.clone(), wanted)]);
         } else if before != claim.plan {
-            steps.push(Step::Update(key.clone(), patch_of(&before, wanted)));
+            steps.push(Step::Update(key.clone(), patch_of(service, wanted)));
+        } else if service.metadata.deletion_timestamp.is_none() && !covers(&json!(service), &wanted) {
+            steps.push(Step::Restore(key.clone(), patch_of(service, wanted)));
         }
     }
     steps
@@ -469,14 +505,17 @@ fn release_of_node_ports(key: &Key, service: &Service, claims: &BTreeMap<Key, Cl
     is_changed.then(|| json!({ "spec": { "ports": ports } }))
 }
 
-/// Returns the merge patch from the plan `before` to `service`. Such a patch replaces lists whole, and removes a
+/// Returns the merge patch from the `live` Service to `service`. Such a patch replaces lists whole, and removes a
 /// field that is null (RFC 7396).
-fn patch_of(before: &Value, mut service: Value) -> Value {
+fn patch_of(live: &Service, mut service: Value) -> Value {
+    let before = plan_made_from(live);
     for field in ["selector", "internalTrafficPolicy", "ports"] {
         service["spec"][field] = service["spec"][field].clone();
     }
     if service["spec"]["selector"].is_object() {
-        service["spec"]["selector"][DRAINING] = service["spec"]["selector"][DRAINING].clone();
+        for key in live.spec.iter().flat_map(|spec| spec.selector.iter().flat_map(BTreeMap::keys)) {
+            service["spec"]["selector"][key] = service["spec"]["selector"][key].clone();
+        }
     }
     // A type that an operator has set by hand stays until the manifest names one.
     if before["type"].is_string() && service["spec"].get("type").is_none() {
@@ -515,136 +554,4 @@ fn service_of((namespace, name): &Key, claim: &Claim<'_>) -> Value {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::desired::ServiceState;
-    use super::super::pods::tests::spec_with;
-    use super::*;
-
-    const PORTS: &str = "podspec: {containers: [{name: a, image: i, ports: [{containerPort: 80, name: http}, \
-                         {containerPort: 80}]}, {name: b, image: i, ports: [{containerPort: 53, protocol: UDP, name: http}]}]}";
-    const NO_PORTS: &str = "podspec: {containers: [{name: a, image: i}]}";
-
-    /// Builds the desired services from (application, service, its fields). Earlier entries are older.
-    fn names(apps: &[(&str, &str, &str)]) -> DesiredServices {
-        let entry = |(created, (app, service, fields)): (u64, &(&str, &str, &str))| {
-            let spec = spec_with(app, fields);
-            let key = (spec.namespace.clone(), spec.app.clone(), ServiceName::new(*service).unwrap());
-            (
-                key,
-                DesiredService {
-                    specs: [(1, spec)].into(),
-                    state: ServiceState { created, ..Default::default() },
-                },
-            )
-        };
-        (0..).zip(apps).map(entry).collect()
-    }
-
-    fn steps_from(existing: &BTreeMap<Key, Service>, services: &DesiredServices) -> Vec<Step> {
-        let holders = existing.iter().map(|(key, it)| (key.clone(), label_of(it, APP).to_owned())).collect();
-        let called = super::super::routing::decide(services, |_| true);
-        let mut claims = choose(services, &called, &holders).0;
-        assert!(add_exposed(&mut claims).is_empty());
-        steps(existing, &claims, services)
-    }
-
-    fn made(services: &DesiredServices) -> BTreeMap<Key, Service> {
-        let read = |step| match step {
-            Step::Create(key, service) => (key, crate::kubernetes::from_json(service).unwrap()),
-            other => panic!("{other:?}"),
-        };
-        steps_from(&BTreeMap::new(), services).into_iter().map(read).collect()
-    }
-
-    fn key(name: &str) -> Key {
-        ("default".to_owned(), name.to_owned())
-    }
-
-    #[test]
-    fn services_follow_the_desired_names_and_ports() {
-        let same = names(&[("shop", "front", PORTS), ("shop", "back", NO_PORTS)]);
-        let existing = made(&same);
-        assert_eq!(existing[&key("back")].spec.as_ref().unwrap().cluster_ip.as_deref(), Some("None"));
-        let ports = existing[&key("front")].spec.clone().unwrap().ports.unwrap();
-        let ports: Vec<_> = ports.into_iter().map(|port| (port.name.unwrap(), port.port)).collect();
-        assert_eq!(ports, [("http".to_owned(), 80), ("udp-53".to_owned(), 53)]);
-
-        assert_eq!(steps_from(&existing, &same), []);
-        let changed = steps_from(&existing, &names(&[("shop", "front", PORTS), ("shop", "back", PORTS)]));
-        assert!(matches!(&changed[..], [Step::Remove(..), Step::Create(..)]), "{changed:?}");
-        let other_port = PORTS.replace("53", "54");
-        let changed =
-            steps_from(&existing, &names(&[("shop", "front", &other_port), ("shop", "back", NO_PORTS)]));
-        assert!(matches!(&changed[..], [Step::Update(..)]), "{changed:?}");
-        let gone = steps_from(&existing, &names(&[("shop", "front", PORTS)]));
-        assert!(matches!(&gone[..], [Step::Remove(name, _)] if *name == key("back")), "{gone:?}");
-    }
-
-    #[test]
-    fn port_of_a_channel_is_not_exposed_with_the_others() {
-        let fields = format!(
-            "{PORTS}, service: {{type: NodePort, ports: [{{port: 53, protocol: UDP, nodePort: 30053}}]}}"
-        );
-        let uncalled = names(&[("shop", "front", &fields)]);
-        let mut called = names(&[("shop", "front", &fields)]);
-        for spec in called.values_mut().flat_map(|desired| desired.specs.values_mut()) {
-            spec.settings_mut().channel_ends.ports.insert(80);
-        }
-        let existing = made(&called);
-        let shape = |name: &str| {
-            let spec = existing[&key(name)].spec.clone().unwrap();
-            let ports: Vec<_> = spec.ports.unwrap().iter().map(|port| (port.port, port.node_port)).collect();
-            (spec.type_, ports)
-        };
-        assert_eq!(shape("front"), (None, vec![(53, None), (80, None)]));
-        assert_eq!(shape("front-exposed"), (Some("NodePort".to_owned()), vec![(53, Some(30_053))]));
-        assert_eq!(steps_from(&existing, &called), []);
-        let back = steps_from(&existing, &uncalled);
-        assert!(matches!(&back[..], [Step::Remove(..), Step::Update(..)]), "{back:?}");
-    }
-
-    #[test]
-    fn only_a_service_with_ports_misses_its_name() {
-        let services = names(&[("shop", "front", PORTS), ("shop", "back", NO_PORTS)]);
-        let claims = choose(&services, &[], &Holders::new()).0;
-        let needs = ["front", "back"].map(|name| claims[&key(name)].needs_service(name, &services));
-        assert_eq!(needs, [true, false]);
-    }
-
-    #[test]
-    fn only_the_deletion_of_a_claimed_service_is_awaited() {
-        let services = names(&[("shop", "front", PORTS)]);
-        let (mut existing, claims) = (made(&services), choose(&services, &[], &Holders::new()).0);
-        assert!(!awaits_a_deletion(&existing, &claims));
-        existing.get_mut(&key("front")).unwrap().metadata.deletion_timestamp =
-            crate::kubernetes::from_json(json!("2026-01-01T00:00:00Z")).unwrap();
-        assert!(awaits_a_deletion(&existing, &claims));
-        assert!(!awaits_a_deletion(&existing, &BTreeMap::new()));
-    }
-
-    #[test]
-    fn shared_name_stays_with_its_holder_and_else_goes_to_the_oldest_that_expects_traffic() {
-        let rivals = names(&[("idle", "db", NO_PORTS), ("shop", "db", PORTS), ("art", "db", PORTS)]);
-        assert_eq!(label_of(&made(&rivals)[&key("db")], APP), "shop");
-        assert_eq!(steps_from(&made(&names(&[("art", "db", PORTS)])), &rivals), []);
-        let (claims, losers) = choose(&rivals, &[], &[(key("db"), "art".to_owned())].into());
-        assert_eq!(claims[&key("db")].app.as_str(), "art", "it had the Service that was deleted");
-        assert!(matches!(&losers[..], [(_, loser)] if loser.app.as_str() == "shop"), "{losers:?}");
-    }
-
-    #[test]
-    fn settings_of_the_manifest_reach_the_service_and_leave_it_again() {
-        let settings =
-            "name: shop, type: NodePort, labels: {a: b, app.kubernetes.io/name: x}, annotations: {c: d}";
-        let existing = made(&names(&[("shop", "front", &format!("{PORTS}, service: {{{settings}}}"))]));
-        let service = &existing[&key("shop")];
-        assert_eq!((label_of(service, "a"), label_of(service, APP)), ("b", "shop"));
-        assert_eq!(service.spec.as_ref().unwrap().type_.as_deref(), Some("NodePort"));
-        let plain =
-            steps_from(&existing, &names(&[("shop", "front", &format!("{PORTS}, service: {{name: shop}}"))]));
-        let [Step::Update(_, patch)] = &plain[..] else { panic!("{plain:?}") };
-        assert_eq!(patch["metadata"]["labels"].get("a"), Some(&Value::Null));
-        assert_eq!(patch["spec"]["type"], "ClusterIP");
-        assert!(made(&names(&[("shop", "front", &format!("{PORTS}, service: {{type: None}}"))])).is_empty());
-    }
-}
+mod tests;

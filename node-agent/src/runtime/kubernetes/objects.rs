@@ -3,23 +3,26 @@
 //!
 //! A ConfigMap or Secret that the pod names gets its digest into its name, so the copies of two versions each keep
 //! their content. All other objects keep their names, and have the content of the newest revision that owns them.
+//!
+//! An object that holds data has no owner, so only a person can delete it.
 
 use std::collections::BTreeMap;
 
 use codeco_protocol::api::items;
 use codeco_protocol::messages::Rejection;
-use codeco_protocol::objects::{Carried, Need, ObjectName};
+use codeco_protocol::objects::{Carried, Need, ObjectName, holds_data};
 use codeco_protocol::services::Direction;
 use codeco_protocol::workload::{Workload, WorkloadSpec};
-use k8s_openapi::api::core::v1::{ConfigMap, Secret, ServiceAccount};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret, ServiceAccount};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use kube::ResourceExt as _;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams};
 use kube::discovery::{Scope, pinned_kind};
 use serde_json::{Value, json};
 
 use super::create::{NotCreated, UNTYPED};
 use super::revisions::{self, CARRIED, RevisionName};
-use super::{Shared, pods, references};
+use super::{Shared, pods, references, routing};
 use crate::kubernetes::call::{CallError, call};
 
 /// Annotation with the application whose content an object has.
@@ -58,11 +61,11 @@ impl Provided {
 
 /// The object that a cluster has under a name.
 #[derive(Debug)]
-enum Found {
+pub(super) enum Found {
     /// Nothing, in the API server's words.
     Absent(String),
     Foreign,
-    Ours(Box<ObjectMeta>),
+    Ours(Box<DynamicObject>),
 }
 
 /// The object that a pod gets.
@@ -72,8 +75,19 @@ enum Origin {
     OfTheCluster,
 }
 
+/// The result of comparing an object with its content.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Restored {
+    /// It was as written, or it is another's to restore.
+    Nothing,
+    /// An object without our label has its name.
+    Foreign,
+    Created,
+    Reverted,
+}
+
 /// Turns the failure of a request about `object` into its consequence for the replica.
-fn failure(object: &ObjectName, error: CallError) -> NotCreated {
+pub(super) fn failure(object: &ObjectName, error: CallError) -> NotCreated {
     let rejected =
         |message: String| NotCreated::Rejected(Rejection::NoObject(format!("{object}: {message}")));
     match error {
@@ -83,6 +97,36 @@ fn failure(object: &ObjectName, error: CallError) -> NotCreated {
         CallError::Inconclusive(message) if message.contains(UNTYPED) => rejected(message),
         error @ CallError::Inconclusive(_) => error.into(),
     }
+}
+
+/// Returns `true` for a ConfigMap or Secret that pods use under a name with its digest.
+fn is_versioned(carried: &Carried) -> bool {
+    carried.need == Need::NamedByPod && (carried.object.is_secret() || carried.object.is_config_map())
+}
+
+/// Returns the name that an object has in this cluster.
+pub(super) fn local_name(carried: &Carried) -> String {
+    if is_versioned(carried) { name_with_digest(carried) } else { carried.object.name.clone() }
+}
+
+/// Removes from a claim what binds it to a volume of the cluster that it was read from
+/// (`bindClaimToVolume` in pkg/controller/volume/persistentvolume).
+fn unbind(claim: &mut Value) {
+    let Some(annotations) = claim["metadata"]["annotations"].as_object_mut() else { return };
+    let has_chosen_volume = annotations.contains_key("pv.kubernetes.io/bound-by-controller");
+    let marks =
+        ["pv.kubernetes.io/", "volume.kubernetes.io/", "volume.beta.kubernetes.io/storage-provisioner"];
+    annotations.retain(|key, _| !marks.iter().any(|mark| key.starts_with(mark)));
+    if has_chosen_volume && let Some(spec) = claim["spec"].as_object_mut() {
+        spec.remove("volumeName");
+    }
+}
+
+/// Returns what a person would see as the content of an object.
+fn visible_part(object: &DynamicObject) -> Value {
+    let mut content = object.data.clone();
+    content["status"] = Value::Null;
+    json!([object.metadata.labels, object.metadata.annotations, content])
 }
 
 /// Returns the name under which a pod finds the content of a ConfigMap or Secret.
@@ -128,6 +172,15 @@ fn outranking_owners<'a>(object: &'a ObjectMeta, spec: &WorkloadSpec) -> Vec<&'a
         .collect()
 }
 
+/// Returns the owners of an object once `owner` has written `content` to it.
+fn owners_after_write(object: &ObjectMeta, content: &Value, owner: &OwnerReference) -> Vec<OwnerReference> {
+    let mut owners = object.owner_references.clone().unwrap_or_default();
+    if !holds_data(content) && owners.iter().all(|known| known.uid != owner.uid) {
+        owners.push(owner.clone());
+    }
+    owners
+}
+
 impl Shared {
     /// Succeeds once the cluster has every object that the pod of `workload` needs.
     pub(super) async fn prepare_objects(&self, workload: &Workload) -> Result<Provided, NotCreated> {
@@ -145,9 +198,20 @@ impl Shared {
         self.provide_objects(workload).await
     }
 
+    /// Writes the claims that travel with `workload`. They must exist before its volumes can be found.
+    pub(super) async fn provide_claims(&self, workload: &Workload) -> Result<(), NotCreated> {
+        let mut claims = workload.spec.carried();
+        claims.retain(|carried| carried.object.is_claim());
+        self.provide(workload, claims).await.map(drop)
+    }
+
     /// Writes the objects that travel with `workload`, as far as they are missing or outdated. Idempotent.
     pub(super) async fn provide_objects(&self, workload: &Workload) -> Result<Provided, NotCreated> {
-        let (spec, carried) = (&workload.spec, workload.spec.carried());
+        self.provide(workload, workload.spec.carried()).await
+    }
+
+    async fn provide(&self, workload: &Workload, carried: Vec<Carried>) -> Result<Provided, NotCreated> {
+        let spec = &workload.spec;
         let mut provided = Provided::default();
         let Some(first) = carried.first() else { return Ok(provided) };
         self.namespace_uid(spec.namespace.as_str()).await.map_err(|error| failure(&first.object, error))?;
@@ -163,16 +227,13 @@ impl Shared {
             }
             let (object, failed) = (&carried.object, |error| failure(&carried.object, error));
             let api = self.api_of(spec, object).await?;
-            let mut content = self.content_of(spec, carried).await?;
-            if carried.need == Need::NamedByPod && (object.is_secret() || object.is_config_map()) {
+            let content = self.content_of(spec, carried).await?;
+            if is_versioned(carried) {
                 if matches!(self.probe(&api, &object.name).await.map_err(failed)?, Found::Foreign) {
                     self.warn_of_shadowed(spec, workload.token.epoch.number, object);
                     continue;
                 }
-                let name = name_with_digest(carried);
-                content["metadata"]["name"] = name.as_str().into();
-                content["immutable"] = true.into();
-                provided.names.insert(object.clone(), name);
+                provided.names.insert(object.clone(), name_with_digest(carried));
             }
             let origin = self.put(&api, &content, spec, &owner).await.map_err(failed)?;
             if origin == Origin::OfTheCluster {
@@ -205,7 +266,76 @@ impl Shared {
         Ok(())
     }
 
-    /// Ends the application's ownership of an object, which is then deleted unless it has other owners.
+    /// Brings back an object that was deleted, or the fields that were edited. Other managers' fields stay, and so
+    /// does the content of another version.
+    pub(super) async fn restore(
+        &self,
+        api: &Api<DynamicObject>,
+        spec: &WorkloadSpec,
+        carried: &Carried,
+        owner: &OwnerReference,
+    ) -> Result<Restored, NotCreated> {
+        let (object, name) = (&carried.object, local_name(carried));
+        let failed = |error| failure(object, error);
+        let mut content = self.content_of(spec, carried).await?;
+        let live = match self.probe(api, &name).await.map_err(failed)? {
+            Found::Ours(live) => live,
+            Found::Foreign => return Ok(Restored::Foreign),
+            Found::Absent(_) => {
+                if is_versioned(carried)
+                    && matches!(self.probe(api, &object.name).await.map_err(failed)?, Found::Foreign)
+                {
+                    return Ok(Restored::Nothing);
+                }
+                self.put(api, &content, spec, owner).await.map_err(failed)?;
+                return Ok(Restored::Created);
+            }
+        };
+        if live.metadata.deletion_timestamp.is_some() {
+            return Err(failed(CallError::Refused(403, "it is being deleted".to_owned())));
+        }
+        if annotation(&live.metadata, DIGEST)
+            .is_some_and(|it| content["metadata"]["annotations"][DIGEST] != it)
+        {
+            return Ok(Restored::Nothing);
+        }
+        if object.is_service() {
+            routing::keep_routing(&live, &mut content);
+        }
+        content["metadata"]["resourceVersion"] = json!(live.metadata.resource_version);
+        content["metadata"]["ownerReferences"] = json!(owners_after_write(&live.metadata, &content, owner));
+        let parameters = PatchParams::apply(pods::MANAGER).force();
+        let written =
+            self.write(api.patch(&name, &parameters, &Patch::Apply(content))).await.map_err(failed)?;
+        Ok(if visible_part(&written) == visible_part(&live) { Restored::Nothing } else { Restored::Reverted })
+    }
+
+    /// Takes all revisions from the owners of a claim. Agents of 0.3.0 make them its owners.
+    pub(super) async fn disown_claim(&self, namespace: &str, name: &str) -> Result<(), CallError> {
+        let resource = ApiResource::erase::<PersistentVolumeClaim>(&());
+        let api = Api::namespaced_with(self.client.clone(), namespace, &resource);
+        match self.probe(&api, name).await? {
+            Found::Ours(claim) => self.disown(&api, *claim).await.map(drop),
+            Found::Absent(_) | Found::Foreign => Ok(()),
+        }
+    }
+
+    /// Returns the object once no revision owns it.
+    async fn disown(
+        &self,
+        api: &Api<DynamicObject>,
+        object: DynamicObject,
+    ) -> Result<DynamicObject, CallError> {
+        let others: Vec<_> =
+            object.owner_references().iter().filter(|it| !revisions::is_revision(it)).collect();
+        if others.len() == object.owner_references().len() {
+            return Ok(object);
+        }
+        let change = json!({ "metadata": { "resourceVersion": object.resource_version(), "ownerReferences": others } });
+        self.write(api.patch(&object.name_any(), &PatchParams::default(), &Patch::Merge(change))).await
+    }
+
+    /// Ends the application's ownership of an object, which is then deleted unless it has other owners or holds data.
     pub(super) async fn release(&self, spec: &WorkloadSpec, object: &ObjectName) -> Result<(), NotCreated> {
         let failed = |error| failure(object, error);
         let api = match self.api_of(spec, object).await {
@@ -214,6 +344,10 @@ impl Shared {
             api => api?,
         };
         let Found::Ours(found) = self.probe(&api, &object.name).await.map_err(failed)? else { return Ok(()) };
+        if holds_data(&json!(found)) {
+            return self.disown(&api, *found).await.map(drop).map_err(failed);
+        }
+        let found = found.metadata;
         let is_own = |owner: &OwnerReference| {
             RevisionName::of_owner(owner).is_some_and(|it| it.app == spec.app.as_str())
         };
@@ -235,7 +369,7 @@ impl Shared {
         let (about, version) = ((&spec.namespace, &spec.app), (epoch, spec.generation));
         let message =
             format!("the cluster has its own {object}, which is used in place of the propagated one");
-        self.shadowed.lock().record_for_version(self, about, version, "ObjectShadowed", message);
+        self.warnings.lock().record_for_version(self, about, version, "ObjectShadowed", message);
     }
 
     /// Reads an object from this node's store, and marks it as ours.
@@ -261,7 +395,14 @@ impl Shared {
                 "{object}: its digest is that of another object"
             ))));
         }
+        if object.is_claim() {
+            unbind(&mut content);
+        }
+        if is_versioned(carried) {
+            content["immutable"] = true.into();
+        }
         let metadata = &mut content["metadata"];
+        metadata["name"] = local_name(carried).into();
         metadata["labels"][CARRIED] = "true".into();
         metadata["annotations"][APPLICATION] = spec.app.as_str().into();
         metadata["annotations"][DIGEST] = digest.to_string().into();
@@ -273,7 +414,7 @@ impl Shared {
         Ok(content)
     }
 
-    async fn api_of(
+    pub(super) async fn api_of(
         &self,
         spec: &WorkloadSpec,
         object: &ObjectName,
@@ -312,12 +453,12 @@ impl Shared {
 
     /// Finds out whose object has a name. The request is the dry run of a patch that only tests for our label
     /// (RFC 6902), so it needs no right to read, and the answer holds nothing of a foreign object.
-    async fn probe(&self, api: &Api<DynamicObject>, name: &str) -> Result<Found, CallError> {
+    pub(super) async fn probe(&self, api: &Api<DynamicObject>, name: &str) -> Result<Found, CallError> {
         let path = format!("/metadata/labels/{}", CARRIED.replace('/', "~1"));
         let test = crate::kubernetes::from_json(json!([{ "op": "test", "path": path, "value": "true" }]));
         let test = Patch::<()>::Json(test.map_err(|error| CallError::Refused(400, error.to_string()))?);
-        match self.write(api.patch_metadata(name, &PatchParams::default().dry_run(), &test)).await {
-            Ok(object) => Ok(Found::Ours(Box::new(object.metadata))),
+        match self.write(api.patch(name, &PatchParams::default().dry_run(), &test)).await {
+            Ok(object) => Ok(Found::Ours(Box::new(object))),
             Err(CallError::Refused(404, words)) => Ok(Found::Absent(words)),
             Err(CallError::Refused(422, _)) => Ok(Found::Foreign),
             Err(error) => Err(error),
@@ -354,10 +495,11 @@ impl Shared {
             Found::Absent(_) => {
                 ObjectMeta { resource_version: Some(CREATE_ONLY.to_owned()), ..ObjectMeta::default() }
             }
-            Found::Ours(found) if found.deletion_timestamp.is_some() => {
+            Found::Ours(found) if found.metadata.deletion_timestamp.is_some() => {
                 return Err(CallError::Refused(409, "its earlier version is still being deleted".to_owned()));
             }
-            Found::Ours(found) => *found,
+            Found::Ours(found) if holds_data(content) => self.disown(api, *found).await?.metadata,
+            Found::Ours(found) => found.metadata,
         };
         let mut keeps_content =
             annotation(&found, DIGEST) == content["metadata"]["annotations"][DIGEST].as_str();
@@ -367,10 +509,8 @@ impl Shared {
             let live = self.live_revisions(spec.namespace.as_str()).await?;
             keeps_content = outranking.iter().any(|uid| live.contains(*uid));
         }
-        let mut owners = found.owner_references.clone().unwrap_or_default();
-        if owners.iter().all(|known| known.uid != owner.uid) {
-            owners.push(owner.clone());
-        } else if keeps_content {
+        let owners = owners_after_write(&found, content, owner);
+        if keeps_content && owners == found.owner_references.clone().unwrap_or_default() {
             return Ok(Origin::Carried);
         }
         // With the resource version, the write fails if anything has changed since the probe.
@@ -408,6 +548,33 @@ mod tests {
         };
         assert_eq!([outranking("shop", 1), outranking("shop", 2), outranking("shop", 10)], [2, 1, 0]);
         assert_eq!(outranking("art", 50), 2);
+    }
+
+    #[test]
+    fn claim_loses_only_the_volume_that_another_cluster_has_chosen() {
+        let volume_after = |annotations: Value| {
+            let mut claim =
+                json!({ "metadata": { "annotations": annotations }, "spec": { "volumeName": "disk" } });
+            unbind(&mut claim);
+            assert_eq!(claim["metadata"]["annotations"], json!({ "own": "kept" }));
+            claim["spec"]["volumeName"].clone()
+        };
+        assert_eq!(volume_after(json!({ "own": "kept", "pv.kubernetes.io/bind-completed": "yes" })), "disk");
+        let chosen = json!({ "own": "kept", "pv.kubernetes.io/bound-by-controller": "yes" });
+        assert_eq!(volume_after(chosen), Value::Null);
+    }
+
+    #[test]
+    fn no_revision_owns_what_may_hold_data() {
+        let is_owned = |api_version: &str, kind: &str, spec: Value| {
+            let content =
+                json!({ "apiVersion": api_version, "kind": kind, "metadata": { "name": "a" }, "spec": spec });
+            !owners_after_write(&ObjectMeta::default(), &content, &revisions::absent_owner()).is_empty()
+        };
+        assert!(!is_owned("v1", "PersistentVolumeClaim", json!({})));
+        assert!(!is_owned("db.example/v1", "Cluster", json!({ "instances": [{ "walStorage": {} }] })));
+        assert!(is_owned("cert-manager.io/v1", "Certificate", json!({ "secretName": "storage" })));
+        assert!(is_owned("v1", "Service", json!({ "selector": { "storage": "fast" } })));
     }
 
     #[test]

@@ -26,7 +26,8 @@ use kube::api::{Api, ListParams, PostParams};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use super::desired::{Pace, Progress, Warnings};
+use super::desired::{Pace, Progress};
+use super::reports::Warnings;
 use super::{Shared, pod_status, pods};
 use crate::kubernetes::call::{CallError, call};
 
@@ -225,13 +226,14 @@ pub(super) async fn maintain(shared: Arc<Shared>, mut wanted: watch::Receiver<Op
     let (mut warnings, mut pace) = (Warnings::default(), Pace::default());
     loop {
         let placeholders = wanted.borrow_and_update().clone();
+        let has_objects = placeholders.as_ref().is_some_and(|all| !all.is_empty());
         let mut round = None;
         if let Some(placeholders) = placeholders {
             round = Some(shared.reconcile_placeholders(&placeholders, &mut warnings).await);
         }
         // Only a lead makes placeholders, so one that has none need not look again.
         let round = round.filter(|round| !matches!(round, Ok(Progress::Settled)));
-        if !pace.wait(round, &mut wanted).await {
+        if !pace.wait(round, has_objects, &mut wanted).await {
             return;
         }
     }

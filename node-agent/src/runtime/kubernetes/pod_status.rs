@@ -8,6 +8,7 @@ use codeco_protocol::workload::{RestartPolicy, Workload};
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 
 use super::pods::{APP, is_restarted_by_agent, name_of};
+use super::start_gate;
 use crate::replica::{DEADLINE_EXCEEDED, Exit, ReplicaPhase};
 
 /// Values of the label `app.kubernetes.io/name` in Kepler's chart and manifests.
@@ -16,8 +17,11 @@ const KEPLER_NAMES: [&str; 2] = ["kepler", "kepler-exporter"];
 /// Returns the container for which the agent replaces the pod, and its exit. A pod's limit is what is left of its
 /// run's, so the pod itself has had no retry.
 pub(super) fn container_to_retry(pod: &Pod, workload: &Workload) -> Option<(String, Exit)> {
-    container_to_restart(pod, workload.spec.restart_policy_after(0))
-        .filter(|_| is_restarted_by_agent(workload))
+    if is_restarted_by_agent(pod, workload) {
+        container_to_restart(pod, workload.spec.restart_policy_after(0))
+    } else {
+        start_gate::closed(pod).map(|closed| (start_gate::NAME.to_owned(), closed.exit()))
+    }
 }
 
 /// Explains the failure of a pod by its container, in the words of the runtime `process`.

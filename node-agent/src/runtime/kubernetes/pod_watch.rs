@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_fabric::clock::boot_now;
-use codeco_fabric::kubernetes::WatchBackoff;
+use codeco_fabric::kubernetes::{IN_CLUSTER, WatchBackoff};
 use codeco_placement::pods::NodeSpec;
 use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip::{FactKey, NodeAddresses};
@@ -107,6 +107,8 @@ pub(super) struct PodRun {
     rejected: Option<String>,
     /// The last reported reason why the pod is not ready.
     unready_reason: Option<String>,
+    /// The patch by which the pod is being restored after an edit.
+    pub(super) repair: Option<serde_json::Value>,
 }
 
 impl State {
@@ -170,6 +172,7 @@ impl PodRun {
             created_at: None,
             rejected: None,
             unready_reason: None,
+            repair: None,
         }
     }
 
@@ -273,13 +276,17 @@ impl Shared {
                     missing.remove(&pod.uid().unwrap_or_default());
                 }
                 self.on_pod_applied(&pod);
+                self.restore_pod(&pod);
                 return;
             }
             Event::InitDone => {
                 let gone = self.state().missing.take().unwrap_or_default();
                 gone.iter().for_each(|uid| self.on_pod_deleted(uid));
             }
-            Event::Apply(pod) => self.on_pod_applied(&pod),
+            Event::Apply(pod) => {
+                self.on_pod_applied(&pod);
+                self.restore_pod(&pod);
+            }
             Event::Delete(pod) => {
                 if let Some(workload) = pods::workload_of(&pod) {
                     self.state().save_checkpoint(&workload, &pod);
@@ -327,6 +334,17 @@ impl Shared {
         untolerated(&self.state().taints, &tolerations).cloned()
     }
 
+    /// Returns the image of this agent's own pod. A pod's host name is its name.
+    fn agent_image_in(&self, pod: &Pod) -> Option<String> {
+        let is_own = self.kubeconfig == IN_CLUSTER
+            && pod.metadata.namespace.as_deref() == Some(self.client.default_namespace())
+            && std::env::var("HOSTNAME").is_ok_and(|name| name == pod.name_any());
+        if !is_own {
+            return None;
+        }
+        pod.spec.as_ref()?.containers.iter().find(|container| container.name == "agent")?.image.clone()
+    }
+
     /// Handles the creation or update of a pod.
     pub(super) fn on_pod_applied(self: &Arc<Self>, pod: &Pod) {
         let uid = pod.uid().unwrap_or_default();
@@ -342,6 +360,9 @@ impl Shared {
                 Some(address) => state.kepler_pods.insert(uid.clone(), address),
                 None => state.kepler_pods.remove(&uid),
             };
+            if let Some(image) = self.agent_image_in(pod) {
+                state.guarded.agent_image = Some(image);
+            }
             state.foreign.insert(uid, pod_resources::foreign_usage_of(pod));
             return;
         };
@@ -418,11 +439,18 @@ impl Shared {
             && !run.stopping
             && !run.leaving;
         // Exits are left out where `schedule_restart` reports them.
-        let is_restarted_by_agent = pods::is_restarted_by_agent(&workload);
+        let is_restarted_by_agent = pods::is_restarted_by_agent(pod, &workload);
         let unready_reason =
             super::unready::reason(pod, !is_restarted_by_agent).filter(|_| should_become_ready);
         let is_new_reason =
             std::mem::replace(&mut run.unready_reason, unready_reason.clone()) != unready_reason;
+        let is_due_for_replacement = phase == ReplicaPhase::BackingOff
+            && !run.is_retried
+            && pod_status::container_to_retry(pod, &workload).is_some();
+        // The restarted container may have changed its state since the checkpoint that it left.
+        if has_restarted && pod_status::checkpoint_message(pod).is_none() {
+            state.checkpoints.remove(&replica);
+        }
         drop(state);
         // A container without a readiness probe can be ready again before any status has shown its exit.
         let has_unseen_exit = has_restarted && [&previous_phase, &phase] == [&ReplicaPhase::Running; 2];
@@ -436,7 +464,7 @@ impl Shared {
         {
             self.emit(&replica, token, RuntimeEventKind::Exited { container, exit });
         }
-        if phase != previous_phase && phase == ReplicaPhase::BackingOff && is_restarted_by_agent {
+        if is_due_for_replacement {
             self.schedule_restart(&workload, pod);
         } else {
             self.emit_phase_change(&workload, &previous_phase, &phase, has_restarted);

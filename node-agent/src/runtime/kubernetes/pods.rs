@@ -15,10 +15,11 @@ use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::taints::{TaintEffect, Toleration, tolerations_of};
 use codeco_protocol::token::Token;
-use codeco_protocol::workload::{PartitionPolicy, Workload};
+use codeco_protocol::workload::{PartitionPolicy, Workload, WorkloadSpec};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 
+use super::start_gate;
 use crate::guard::pods::LABEL as FENCE_LABEL;
 use crate::guard::{ENV_REPLICA, replica_label};
 use crate::kubernetes::claims::SELECTED_NODE;
@@ -33,7 +34,7 @@ pub(super) const APP: &str = "app.kubernetes.io/name";
 pub(super) const SERVICE: &str = "app.kubernetes.io/component";
 /// Annotation with the replica, token and specification that the agent passed to the runtime. It keeps the promise
 /// with which the pod was created.
-const WORKLOAD: &str = "codeco.he-codeco.eu/workload";
+pub(super) const WORKLOAD: &str = "codeco.he-codeco.eu/workload";
 /// Annotation without which Cluster Autoscaler keeps the node of a pod whose controller it does not know
 /// (cluster-autoscaler/FAQ.md, «What types of pods can prevent CA from removing a node?»).
 pub(super) const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
@@ -48,6 +49,23 @@ const TERMINATION_MESSAGE: &str = "/dev/termination-log";
 const NAME_MAX: usize = 63;
 /// Maximum size of an annotation that is read back: the limit for all annotations of an object.
 const ANNOTATION_MAX: usize = 256 * 1024;
+
+/// The source of a pod's requests.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Requests {
+    /// The node's reservation, which follows learned usage if the service has `admitBy`.
+    #[default]
+    Reserved,
+    Manifest,
+}
+
+/// The parts of a pod that its cluster may refuse, and that the pod can do without.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Variant<'a> {
+    pub(super) requests: Requests,
+    /// The image of its [`start_gate`], if it has one.
+    pub(super) gate_image: Option<&'a str>,
+}
 
 /// Returns the name of a run's pod. Each run of a replica has a different name.
 pub(crate) fn name_of(workload: &Workload) -> String {
@@ -77,15 +95,26 @@ pub(crate) fn run_of(pod: &Pod) -> Option<(ReplicaId, Token)> {
 ///
 /// # Errors
 /// The pod spec is invalid, or the workload cannot be encoded.
-pub(super) fn pod_of(workload: &Workload, node: &str, owner: &str) -> Result<Value, String> {
+pub(super) fn pod_of(
+    workload: &Workload,
+    node: &str,
+    owner: &str,
+    variant: Variant<'_>,
+) -> Result<Value, String> {
     let (spec, replica) = (&workload.spec, &workload.replica);
     let mut pod: Value =
         serde_json::from_str(&spec.pod_spec_json).map_err(|e| format!("its pod spec: {e}"))?;
-    let encoded = bincode::encode_to_vec(workload, bincode::config::standard()).map_err(|e| e.to_string())?;
     if pod.get("metadata").is_some() {
         return Err("metadata is no field of a pod spec; use podMetadata, beside podspec".to_owned());
     }
-    super::requests::set_on(&mut pod, spec);
+    if let Some(image) = variant.gate_image {
+        start_gate::add_to(&mut pod, image);
+    } else if needs_limited_restarts(workload) {
+        pod["restartPolicy"] = "Never".into();
+    }
+    if variant.requests == Requests::Reserved {
+        super::requests::set_on(&mut pod, spec);
+    }
     super::ports::name_targets(&mut pod, spec);
     super::sources::set_on(&mut pod, &spec.given_sources());
     let mut injected = vec![
@@ -116,13 +145,6 @@ pub(super) fn pod_of(workload: &Workload, node: &str, owner: &str) -> Result<Val
             }
         }
     }
-    let mut labels = json!(labels_of(spec.app.as_str(), replica.service.as_str()));
-    if is_restarted_by_agent(workload) {
-        pod["restartPolicy"] = "Never".into();
-    }
-    if spec.partition == PartitionPolicy::Fence {
-        labels[FENCE_LABEL] = node.into();
-    }
     pod["schedulerName"] = MANAGER.into();
     pod["nodeName"] = node.into();
     // Remove the node selector and the required node affinity: the agent has already checked them, also against
@@ -152,16 +174,14 @@ pub(super) fn pod_of(workload: &Workload, node: &str, owner: &str) -> Result<Val
             annotations.insert(SELECTED_NODE.to_owned(), node.into());
         }
     }
-    let given = spec.pod_metadata();
-    for (key, value) in given.labels.into_iter().filter(|(key, _)| !is_reserved_label(key)) {
-        labels[key] = value.into();
-    }
     let mut annotations = json!({
-        WORKLOAD: STANDARD_NO_PAD.encode(encoded),
+        WORKLOAD: encoded(workload)?,
         "codeco.he-codeco.eu/token": workload.token.to_string(),
         SAFE_TO_EVICT: (!has_host_data).to_string(),
     });
-    for (key, value) in given.annotations.into_iter().filter(|(key, _)| !is_reserved_annotation(key)) {
+    for (key, value) in
+        spec.pod_metadata().annotations.into_iter().filter(|(key, _)| !is_reserved_annotation(key))
+    {
         annotations[key] = value.into();
     }
     let namespace = spec.namespace.as_str();
@@ -171,7 +191,7 @@ pub(super) fn pod_of(workload: &Workload, node: &str, owner: &str) -> Result<Val
         "metadata": {
             "name": name_of(workload),
             "namespace": namespace,
-            "labels": labels,
+            "labels": all_labels(workload, node),
             "ownerReferences": owned_by(namespace, owner),
             "annotations": annotations,
         },
@@ -184,10 +204,36 @@ pub(super) fn owned_by(namespace: &str, uid: &str) -> Value {
     json!([{ "apiVersion": "v1", "kind": "Namespace", "name": namespace, "uid": uid, "controller": true }])
 }
 
-/// Returns `true` if the agent replaces the pod to restart a container. The kubelet must not restart one that the
-/// guard has killed, and it knows no limit on retries.
-pub(super) fn is_restarted_by_agent(workload: &Workload) -> bool {
+/// Returns the value of the annotation [`WORKLOAD`].
+pub(super) fn encoded(workload: &Workload) -> Result<String, String> {
+    let bytes = bincode::encode_to_vec(workload, bincode::config::standard()).map_err(|e| e.to_string())?;
+    Ok(STANDARD_NO_PAD.encode(bytes))
+}
+
+/// The kubelet must not restart a pod that the guard has killed, and it knows no limit on retries.
+fn needs_limited_restarts(workload: &Workload) -> bool {
     workload.spec.partition == PartitionPolicy::Fence || workload.spec.backoff_limit().is_some()
+}
+
+/// Returns `true` if the agent replaces the pod to restart a container.
+pub(super) fn is_restarted_by_agent(pod: &Pod, workload: &Workload) -> bool {
+    needs_limited_restarts(workload) && !start_gate::is_in(pod)
+}
+
+/// Returns the labels of a run's pod.
+pub(super) fn all_labels(workload: &Workload, node: &str) -> BTreeMap<String, String> {
+    let mut labels = service_labels(&workload.spec, workload.replica.service.as_str());
+    if workload.spec.partition == PartitionPolicy::Fence {
+        labels.insert(FENCE_LABEL.to_owned(), node.to_owned());
+    }
+    labels
+}
+
+/// Returns those of them that are the same on every node.
+pub(super) fn service_labels(spec: &WorkloadSpec, service: &str) -> BTreeMap<String, String> {
+    let given = spec.pod_metadata().labels.into_iter().filter(|(key, _)| !is_reserved_label(key));
+    let own = labels_of(spec.app.as_str(), service).into_iter();
+    given.chain(own.map(|(key, value)| (key.to_owned(), value.to_owned()))).collect()
 }
 
 /// Returns the labels that all pods of a service have.
@@ -239,7 +285,7 @@ pub(super) mod tests {
     use codeco_protocol::resources::Resources;
     use codeco_protocol::token::{Attempt, Epoch, MandateId, Term, Token};
     use codeco_protocol::units::{Bytes, MilliCpu};
-    use codeco_protocol::workload::{RestartPolicy, WorkloadSpec};
+    use codeco_protocol::workload::RestartPolicy;
 
     use super::super::pod_resources::requests_of;
     use super::super::pod_status::{checkpoint_message, container_to_restart};
@@ -270,7 +316,7 @@ pub(super) mod tests {
     }
 
     pub(in crate::runtime::kubernetes) fn build_pod(workload: &Workload) -> Pod {
-        crate::kubernetes::from_json(pod_of(workload, "node-1", "uid").unwrap()).unwrap()
+        crate::kubernetes::from_json(pod_of(workload, "node-1", "uid", Default::default()).unwrap()).unwrap()
     }
 
     #[test]
@@ -329,12 +375,12 @@ pub(super) mod tests {
             { "name": "c", "ephemeral": { "volumeClaimTemplate": { "spec": {} } } },
         ]));
         assert_eq!(claims_of(&workload), ["data"]);
-        let pod = pod_of(&workload, "node-1", "uid").unwrap();
+        let pod = pod_of(&workload, "node-1", "uid", Default::default()).unwrap();
         let template = &pod["spec"]["volumes"][2]["ephemeral"]["volumeClaimTemplate"];
         assert_eq!(template["metadata"]["annotations"][SELECTED_NODE], "node-1");
         assert_eq!(pod["metadata"]["annotations"][SAFE_TO_EVICT], "true");
         let workload = with_volumes(json!([{ "name": "a", "hostPath": { "path": "/data" } }]));
-        let pod = pod_of(&workload, "node-1", "uid").unwrap();
+        let pod = pod_of(&workload, "node-1", "uid", Default::default()).unwrap();
         assert_eq!(pod["metadata"]["annotations"][SAFE_TO_EVICT], "false", "its data would go with the node");
     }
 

@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_fabric::clock::boot_now;
+use codeco_protocol::api::items;
 use codeco_protocol::ids::ServiceName;
 use codeco_protocol::in_place::InPlaceVersion;
 use codeco_protocol::units::{BootTime, Micros};
@@ -19,8 +20,9 @@ use kube::ResourceExt as _;
 use kube::api::{Api, DeleteParams, ListParams, PostParams, Preconditions};
 use serde_json::json;
 
-use super::desired::{Progress, Warnings};
+use super::desired::Progress;
 use super::listed::{self, Updates};
+use super::reports::Warnings;
 use super::{DesiredServices, Shared, pods};
 use crate::kubernetes::call::{CallError, call};
 
@@ -78,6 +80,20 @@ pub(super) fn absent_owner() -> OwnerReference {
     owner("released".to_owned(), "00000000-0000-0000-0000-000000000000".to_owned())
 }
 
+pub(super) fn is_revision(owner: &OwnerReference) -> bool {
+    owner.kind == KIND
+}
+
+/// Returns the revision of a specification among those of all namespaces, as an owner. An in-place update changes the
+/// checksum in the name of the next pod's revision, so that of a running pod counts too.
+pub(super) fn find(all: &[ControllerRevision], spec: &WorkloadSpec, name: &str) -> Option<OwnerReference> {
+    let parts = RevisionName::parse(name)?;
+    let own =
+        all.iter().filter(|it| belongs_to(it, spec) && RevisionName::parse(&it.name_any()) == Some(parts));
+    let found = own.max_by_key(|it| it.name_any() == name)?;
+    Some(owner(found.name_any(), found.uid()?))
+}
+
 fn owner(name: String, uid: String) -> OwnerReference {
     OwnerReference {
         api_version: "apps/v1".into(),
@@ -131,6 +147,16 @@ impl Shared {
         Ok(names.any(|name| name.app == spec.app.as_str() && name.update > spec.in_place_version()))
     }
 
+    /// Lists the revisions of all namespaces.
+    pub(super) async fn all_revisions(&self) -> Result<Vec<ControllerRevision>, CallError> {
+        let all = Api::<ControllerRevision>::all(self.client.clone());
+        match call(all.list(&ListParams::default().labels(CARRIED))).await {
+            // Without this right no agent has made one.
+            Err(error) if error.is_forbidden() => Ok(Vec::new()),
+            answer => Ok(answer?.items),
+        }
+    }
+
     /// Returns the uids of the revisions in a namespace.
     pub(super) async fn live_revisions(&self, namespace: &str) -> Result<BTreeSet<String>, CallError> {
         let listed = call(self.revisions(namespace).list(&ListParams::default().labels(CARRIED))).await?;
@@ -165,13 +191,9 @@ impl Sweep {
         if self.is_clean && wanted.is_empty() {
             return Ok(Progress::Settled);
         }
-        let all = Api::<ControllerRevision>::all(shared.client.clone());
-        let mut revisions = match call(all.list(&ListParams::default().labels(CARRIED))).await {
-            // Without this right no agent has made one.
-            Err(error) if error.is_forbidden() => Vec::new(),
-            answer => answer?.items,
-        };
+        let mut revisions = shared.all_revisions().await?;
         self.is_clean = wanted.is_empty() && revisions.is_empty();
+        self.updates.forget_all_but(&revisions);
         let mut progress = Progress::Settled;
         for spec in updates.into_values() {
             let own: Vec<_> = revisions.iter().filter(|it| belongs_to(it, spec)).collect();
@@ -213,6 +235,10 @@ async fn remove_unless_used(shared: &Shared, revision: &ControllerRevision) -> R
         .any(|it| name_of(&it.spec, &it.replica.service).as_ref() == Some(&name))
     {
         return Ok(Progress::Waiting);
+    }
+    let objects = revision.data.iter().flat_map(|data| items(&data.0, "objects"));
+    for claim in objects.filter_map(|(_, name)| name.as_str()?.strip_prefix("PersistentVolumeClaim/")) {
+        shared.disown_claim(&namespace, claim).await?;
     }
     let preconditions = Some(Preconditions { uid: revision.uid(), resource_version: None });
     let parameters = DeleteParams { preconditions, ..DeleteParams::background() };

@@ -10,7 +10,7 @@
 //! Local calls bypass the agents so that they survive an agent restart and keep their source address. When
 //! the last ready local pod fails, calls can fail until the leader and kube-proxy have reacted.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use codeco_actors::netma::channels::Locations;
 use codeco_protocol::channels::{ServiceKey, Serving};
@@ -20,7 +20,7 @@ use codeco_protocol::workload::WorkloadSpec;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::ResourceExt as _;
-use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{Api, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
 
 use super::desired::Progress;
@@ -166,6 +166,15 @@ fn patch_of(service: &Service, routing: Routing) -> Option<Value> {
     Some(json!({ "metadata": { "annotations": { VIA_AGENTS: mark } }, "spec": spec }))
 }
 
+/// Gives the `content` of a listed Service the routing that the leader has given the `live` one.
+pub(super) fn keep_routing(live: &DynamicObject, content: &mut Value) {
+    if live.annotations().contains_key(VIA_AGENTS) {
+        let is_draining = live.data["spec"]["selector"].get(DRAINING).is_some();
+        let routing = if is_draining { Routing::Draining } else { Routing::Agents };
+        routing.apply_to(&mut content["spec"]);
+    }
+}
+
 /// Returns the slice that publishes the address of a mirror. It never changes, and is deleted with the mirror. The
 /// chart admits only slices that name the writer's `node`.
 fn slice_of(
@@ -193,8 +202,6 @@ pub(super) struct Router {
     backends: Vec<Locations>,
     /// True if the last round left every listed Service as it was written, so that none needs to be read.
     are_listed_untouched: bool,
-    /// The uids of the mirrors whose slice exists.
-    published: BTreeSet<String>,
 }
 
 impl Router {
@@ -223,7 +230,7 @@ impl Router {
         called: &[Called<'_>],
     ) -> Result<Progress, CallError> {
         let routed = self.route_listed(shared, called).await;
-        self.publish_mirrors(shared, called).await.and(routed)
+        publish_mirrors(shared, called).await.and(routed)
     }
 
     async fn route_listed(&mut self, shared: &Shared, called: &[Called<'_>]) -> Result<Progress, CallError> {
@@ -249,32 +256,35 @@ impl Router {
         // A node writes a listed Service just before its first pod.
         Ok(if wanted.is_empty() { Progress::Settled } else { Progress::Waiting })
     }
+}
 
-    async fn publish_mirrors(&mut self, shared: &Shared, called: &[Called<'_>]) -> Result<(), CallError> {
-        let earlier = std::mem::take(&mut self.published);
-        if called.iter().all(|it| it.mirrors.is_empty()) {
-            return Ok(());
-        }
-        let existing = shared.services_with(&format!("{MANAGED_BY}={MANAGER}")).await?;
-        for Called { namespace, service, mirrors, .. } in called {
-            let api = Api::<EndpointSlice>::namespaced(shared.client.clone(), namespace.as_str());
-            for (name, host) in mirrors {
-                let Some(mirror) = existing.get(&(namespace.to_string(), name.to_string())) else { continue };
-                let Some((uid, slice)) = mirror.uid().zip(slice_of(mirror, host, service, &shared.node))
-                else {
-                    continue;
-                };
-                if !earlier.contains(&uid) {
-                    match call(api.create(&PostParams::default(), &slice)).await {
-                        Ok(_) | Err(CallError::Refused(409, _)) => {}
-                        Err(error) => return Err(error),
-                    }
+async fn publish_mirrors(shared: &Shared, called: &[Called<'_>]) -> Result<(), CallError> {
+    if called.iter().all(|it| it.mirrors.is_empty()) {
+        return Ok(());
+    }
+    let existing = shared.services_with(&format!("{MANAGED_BY}={MANAGER}")).await?;
+    for Called { namespace, service, mirrors, .. } in called.iter().filter(|it| !it.mirrors.is_empty()) {
+        let api = Api::<EndpointSlice>::namespaced(shared.client.clone(), namespace.as_str());
+        let published = slices::list(&api, &format!("{}={}", slices::SERVICE_NAME, service.name)).await?;
+        for (name, host) in mirrors {
+            let Some(mirror) = existing.get(&(namespace.to_string(), name.to_string())) else { continue };
+            let Some(slice) = slice_of(mirror, host, service, &shared.node) else { continue };
+            let addresses = |slice: &Value| slice["endpoints"][0]["addresses"].clone();
+            match published.get(&slice.name_any()) {
+                None => match call(api.create(&PostParams::default(), &slice)).await {
+                    Ok(_) | Err(CallError::Refused(409, _)) => {}
+                    Err(error) => return Err(error),
+                },
+                // Only the node that wrote it may change it, so both are made anew.
+                Some(live) if addresses(live) != addresses(&json!(slice)) => {
+                    let services = Api::<Service>::namespaced(shared.client.clone(), namespace.as_str());
+                    call(services.delete(name.as_str(), &DeleteParams::default())).await?;
                 }
-                self.published.insert(uid);
+                Some(_) => {}
             }
         }
-        Ok(())
     }
+    Ok(())
 }
 
 impl Shared {

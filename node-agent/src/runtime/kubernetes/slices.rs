@@ -5,7 +5,7 @@
 //! kube-proxy matches ports by name. Each is listed under the name that it has in the user's Service, and under
 //! the one that it has in the leader's stand-in for an absent Service (see `names`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,16 +13,19 @@ use std::time::Duration;
 use codeco_protocol::channels::FlowKind;
 use codeco_protocol::ids::{Namespace, ServiceName};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use kube::Client;
-use kube::api::{Api, DeleteParams};
+use kube::api::{Api, DeleteParams, ListParams};
+use kube::{Client, ResourceExt as _};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::drift::{CHECK_INTERVAL, covers};
 use crate::kubernetes::call::{CallError, call, patch_or_create};
 
-/// Interval after which slices are written again, in case one was deleted.
-const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
+/// Label with the Service of a slice.
+pub(super) const SERVICE_NAME: &str = "kubernetes.io/service-name";
+/// Label with a checksum of the node whose agent keeps a slice. A node's name may be too long for a label.
+const NODE: &str = "codeco.he-codeco.eu/node";
 /// Retry delay after a failure.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -61,6 +64,9 @@ pub(super) struct WrittenSlice {
 /// The slices that were written, by the Service that they belong to.
 pub(super) type WrittenSlices = BTreeMap<(Namespace, ServiceName), WrittenSlice>;
 
+/// The slices that may exist, each with its content if that is certain.
+type KnownSlices = BTreeMap<(Namespace, ServiceName), Option<ChannelSlice>>;
+
 /// Start of the names of the ports that lead to agents.
 const PORT_PREFIX: &str = "channel-";
 
@@ -76,7 +82,11 @@ pub(super) fn channel_ports(port: u16, numbers: (u16, u16)) -> [Value; 2] {
 }
 
 fn name_of(service: &ServiceName, node: &str) -> String {
-    format!("{service}-{node:.150}-{:08x}", crc32fast::hash(node.as_bytes())).replace('.', "-")
+    format!("{service}-{node:.150}-{}", checksum_of(node)).replace('.', "-")
+}
+
+fn checksum_of(node: &str) -> String {
+    format!("{:08x}", crc32fast::hash(node.as_bytes()))
 }
 
 pub(super) fn port(name: &str, kind: FlowKind, number: u16) -> Value {
@@ -89,7 +99,7 @@ pub(super) fn with_one_endpoint(name: &str, service: &ServiceName, address: IpAd
         "metadata": {
             "name": name,
             "labels": {
-                "kubernetes.io/service-name": service.as_str(),
+                SERVICE_NAME: service.as_str(),
                 "endpointslice.kubernetes.io/managed-by": "codeco.he-codeco.eu",
             },
         },
@@ -103,6 +113,7 @@ fn object_of(service: &ServiceName, node: &str, slice: &ChannelSlice) -> Value {
     let of_stand_in = slice.ports.iter().flat_map(|(port, numbers)| channel_ports(*port, *numbers));
     let named = slice.named_ports.iter().map(|(name, (kind, number))| port(name, *kind, *number));
     let mut object = with_one_endpoint(&name_of(service, node), service, slice.address, node);
+    object["metadata"]["labels"][NODE] = checksum_of(node).into();
     object["metadata"]["ownerReferences"] = slice.owners.iter().map(owner).collect();
     object["endpoints"][0]["conditions"] = json!({ "ready": false, "serving": true, "terminating": true });
     object["ports"] = of_stand_in.chain(named).collect();
@@ -115,6 +126,35 @@ async fn write(api: &Api<EndpointSlice>, name: &str, object: Option<Value>) -> R
         return deleted.or_else(|error| if error.is_missing() { Ok(()) } else { Err(error) });
     };
     patch_or_create(api, name, object).await
+}
+
+/// Returns the slices with these labels, by name. An agent with the roles of 0.3.0 sees none, and writes all again.
+pub(super) async fn list(
+    api: &Api<EndpointSlice>,
+    labels: &str,
+) -> Result<BTreeMap<String, Value>, CallError> {
+    match call(api.list(&ListParams::default().labels(labels).match_any())).await {
+        Err(error) if error.is_forbidden() => Ok(BTreeMap::new()),
+        listed => Ok(listed?.into_iter().map(|slice| (slice.name_any(), json!(slice))).collect()),
+    }
+}
+
+/// Forgets the content of the slices that were edited or deleted, so that they are written again.
+async fn forget_drifted(client: &Client, node: &str, written: &mut KnownSlices) {
+    let namespaces: BTreeSet<Namespace> = written.keys().map(|(namespace, _)| namespace.clone()).collect();
+    for namespace in namespaces {
+        let api = Api::namespaced(client.clone(), namespace.as_str());
+        // The next check tries again.
+        let Ok(live) = list(&api, &format!("{NODE}={}", checksum_of(node))).await else { continue };
+        for ((_, service), known) in written.iter_mut().filter(|((own, _), _)| *own == namespace) {
+            known.take_if(|slice| {
+                let mut object = object_of(service, node, slice);
+                // The garbage collector removes the owners that are gone.
+                object["metadata"]["ownerReferences"] = Value::Null;
+                !live.get(&name_of(service, node)).is_some_and(|live| covers(live, &object))
+            });
+        }
+    }
 }
 
 /// Notes a slice that was written. A change of its owners alone keeps its time.
@@ -131,8 +171,8 @@ pub(super) async fn maintain(
     mut wanted: watch::Receiver<ChannelSlices>,
     done: watch::Sender<WrittenSlices>,
 ) {
-    // The slices that may exist, each with its content if that is certain.
-    let (mut written, mut has_warned) = (BTreeMap::<_, Option<ChannelSlice>>::new(), false);
+    let (mut written, mut has_warned) = (KnownSlices::new(), false);
+    let mut checked_at = Instant::now();
     loop {
         let slices = wanted.borrow_and_update().clone();
         done.send_modify(|all| {
@@ -160,11 +200,19 @@ pub(super) async fn maintain(
                 (result, _) => written.insert(key, result.ok().and(slice.cloned())),
             };
         }
-        let wait = if written.values().any(Option::is_none) { RETRY } else { RESYNC_INTERVAL };
-        match tokio::time::timeout(wait, wanted.changed()).await {
-            Ok(Err(_)) => return,
-            Err(_) if wait == RESYNC_INTERVAL => written.values_mut().for_each(|known| *known = None),
-            _ => {}
+        let wait = if written.is_empty() {
+            Duration::MAX
+        } else if written.values().any(Option::is_none) {
+            RETRY
+        } else {
+            CHECK_INTERVAL.saturating_sub(checked_at.elapsed())
+        };
+        if let Ok(Err(_)) = tokio::time::timeout(wait, wanted.changed()).await {
+            return;
+        }
+        if checked_at.elapsed() >= CHECK_INTERVAL {
+            forget_drifted(&client, &node, &mut written).await;
+            checked_at = Instant::now();
         }
     }
 }

@@ -18,7 +18,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kube::client::retry::RetryPolicy;
 use kube::client::{Body, ConfigExt as _};
-use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::config::{AuthInfo, KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use tower::ServiceBuilder;
 use tower::retry::RetryLayer;
@@ -63,23 +63,58 @@ pub async fn client_behind_proxy(source: &str, proxy_ca: Option<&Path>) -> Resul
     new_client(USER_AGENT, source, proxy_ca).await
 }
 
-/// Returns a client for the kubelet at `address`, with the credentials of `source`. It trusts the authorities in the
-/// file `ca`, and without one any certificate.
+/// The way in which a kubelet is trusted. Only a verified one sees the process's own token.
+#[derive(Debug)]
+pub enum KubeletTrust<'a> {
+    /// Its certificate must be from an authority in this file.
+    Authorities(&'a Path),
+    /// Its certificate must be from the cluster's authority.
+    ClusterAuthority,
+    /// Any certificate is accepted, and the kubelet gets only this token.
+    Unverified(String),
+}
+
+/// Returns a client for the kubelet at `address`, in the cluster of `source`.
 ///
 /// # Errors
 /// As [`client`].
-pub async fn kubelet_client(source: &str, address: SocketAddr, ca: Option<&Path>) -> Result<Client, String> {
+pub async fn kubelet_client(
+    source: &str,
+    address: SocketAddr,
+    trust: KubeletTrust<'_>,
+) -> Result<Client, String> {
     let mut config = load_config(USER_AGENT, source).await?;
     config.cluster_url =
         format!("https://{address}").parse().map_err(|error| format!("{address}: {error}"))?;
-    // Without a list, kube loads the system's authorities, and fails in an image, which has none.
-    let trusted = ca.map(authorities).transpose()?.unwrap_or_default();
-    config.root_cert = Some(trusted.iter().map(|der| der.to_vec()).collect());
-    config.root_cert_file = None;
-    config.accept_invalid_certs = ca.is_none();
+    config.accept_invalid_certs = false;
+    match trust {
+        KubeletTrust::Authorities(file) => {
+            config.root_cert = Some(authorities(file)?.iter().map(|der| der.to_vec()).collect());
+            config.root_cert_file = None;
+        }
+        // TLS discloses nothing of a client certificate that a false kubelet could use.
+        KubeletTrust::ClusterAuthority => config.accept_invalid_certs = !has_bearer_secret(&config.auth_info),
+        KubeletTrust::Unverified(token) => {
+            config.auth_info = AuthInfo { token: Some(token.into()), ..AuthInfo::default() };
+            config.accept_invalid_certs = true;
+        }
+    }
+    if config.accept_invalid_certs {
+        // Without a list, kube loads the system's authorities, and fails in an image, which has none.
+        config.root_cert = Some(Vec::new());
+        config.root_cert_file = None;
+    }
     config.tls_server_name = None;
     config.default_retry = false;
     connect(config)
+}
+
+fn has_bearer_secret(user: &AuthInfo) -> bool {
+    user.token.is_some()
+        || user.token_file.is_some()
+        || user.password.is_some()
+        || user.exec.is_some()
+        || user.auth_provider.is_some()
 }
 
 /// Returns a client whose connections can become a [`websocket`]. Kube's default one speaks only HTTP/1.1.

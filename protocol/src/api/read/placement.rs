@@ -58,24 +58,36 @@ pub(crate) fn read_placement(fields: &Fields<'_>) -> Placement {
         for (name, node) in list.each() {
             if let Some(rules) = node.object() {
                 rules.reject_unknown(&RULES, &[], &[]);
-                services.insert(name.clone(), read_rules(&rules));
+                services.insert(name.clone(), read_rules(&rules, None));
             }
         }
     }
     let adopt_after = fields.non_empty("adoptAfter").and_then(|node| read_positive_duration(&node));
     let rollout = fields.get("rollout").and_then(|node| read_rollout(&node));
-    Placement { all: read_rules(fields), services, adopt_after, rollout }
+    // The API server adds this default to every `CodecoApp`, so an exported one has it beside `each` or `autoscale`.
+    let all = read_rules(fields, Some(REPLICAS_DEFAULT.into()));
+    Placement { all, services, adopt_after, rollout }
 }
 
-fn read_rules(fields: &Fields<'_>) -> PlacementRules {
-    let replicas = fields.get("replicas").and_then(|n| n.integer(0, u64::from(REPLICAS_PER_SERVICE_MAX)));
+/// A number of replicas that equals `yielding_count` gives way to `each` and `autoscale`. Any other conflicts with them.
+fn read_rules(fields: &Fields<'_>, yielding_count: Option<u64>) -> PlacementRules {
+    let mut count = fields.get("replicas");
+    let mut replicas = count.as_ref().and_then(|n| n.integer(0, u64::from(REPLICAS_PER_SERVICE_MAX)));
     let each = fields.choice("each");
-    if let Some(node) = fields.get("replicas").filter(|_| each.is_some()) {
+    let is_scaled = fields.get("autoscale").is_some();
+    if replicas.is_some() && replicas == yielding_count && (each.is_some() || is_scaled) {
+        (count, replicas) = (None, None);
+    }
+    if let Some(node) = &count
+        && each.is_some()
+    {
         node.report_expected(
             "either replicas or each: with each, the matching nodes, clusters or sources decide the number",
         );
     }
-    if let Some(node) = fields.get("replicas").filter(|_| fields.get("autoscale").is_some()) {
+    if let Some(node) = &count
+        && is_scaled
+    {
         node.report_expected("either replicas or autoscale: with autoscale, the load decides the number");
     }
     PlacementRules {

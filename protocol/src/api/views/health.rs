@@ -85,6 +85,8 @@ pub enum StatusReason {
     ServiceUnreachable,
     /// A node cannot open a node port of the application.
     PortNotOpened,
+    /// A Kubernetes object of the application differs from its manifest, and cannot be written.
+    ObjectNotSynced,
     /// The replica's cluster is unreachable. It may still be running.
     ClusterUnreachable,
     /// The replica's cluster has no leader.
@@ -142,7 +144,8 @@ impl StatusReason {
             | Self::Unschedulable
             | Self::SourceLost
             | Self::ServiceUnreachable
-            | Self::PortNotOpened => Some(AppHealth::Short),
+            | Self::PortNotOpened
+            | Self::ObjectNotSynced => Some(AppHealth::Short),
             Self::ClusterUnreachable | Self::NoLeader | Self::HomeUnreachable | Self::SourceUnknown => {
                 Some(AppHealth::Unknown)
             }

@@ -5,6 +5,7 @@ use super::{
     AppView, Condition, ConditionStatus, JobKind, Problem, ReplicaPhase, ReplicaView, RolloutPhase,
     StatusReason,
 };
+use crate::services::OBJECTS_SYNCED;
 
 /// The state of a change. Each text names what it waits for, or what has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +53,13 @@ impl AppView {
         self.conditions.iter().find(|it| it.kind == "Progressing" && it.status == ConditionStatus::True)
     }
 
+    /// Returns the reason why one of its Kubernetes objects differs from the manifest, if one does.
+    #[must_use]
+    pub fn unsynced_object(&self) -> Option<&str> {
+        let is_failing = |it: &&Condition| it.kind == OBJECTS_SYNCED && it.status == ConditionStatus::False;
+        self.conditions.iter().find(is_failing).map(|condition| condition.message.as_str())
+    }
+
     /// Returns the problem of a job without a schedule whose run has failed.
     #[must_use]
     pub fn failed_job(&self) -> Option<&Problem> {
@@ -95,6 +103,9 @@ impl AppView {
         }
         // An unready copy is tolerated only if it is a surplus one, as on an unresponsive node.
         if is_current && !is_changing && unready().all(ReplicaView::is_further_copy) {
+            if let Some(why) = self.unsynced_object() {
+                return Readiness::Changing(why.to_owned());
+            }
             let is_awaited = |replica: &ReplicaView| {
                 self.job_kind(&replica.service).is_some_and(|it| awaited.contains(&it))
             };

@@ -12,7 +12,7 @@ use codeco_protocol::units::{BootTime, Micros, WallTime};
 
 use super::super::copies::Copies;
 use super::super::fleet::MemberFleet;
-use super::super::reachability::CallingApps;
+use super::super::reachability::ReportedApps;
 use super::super::replica_views::replica_views;
 use super::super::views::{AppSnapshot, app_view, snapshot_of};
 use super::look::{AppsSeen, Lookout};
@@ -87,7 +87,7 @@ pub(super) struct Apps {
     maybe_gone: BTreeSet<AppKey>,
     unsettled: BTreeMap<AppUid, Unsettled>,
     scaled: ScaledApps,
-    calling: CallingApps,
+    reported: ReportedApps,
     sourced: SourcedApps,
     /// The time before which the home is not asked again, after it has not answered.
     paused_until: BootTime,
@@ -126,7 +126,7 @@ impl Apps {
             maybe_gone: BTreeSet::new(),
             unsettled: BTreeMap::new(),
             scaled: ScaledApps::default(),
-            calling: CallingApps::default(),
+            reported: ReportedApps::default(),
             sourced: SourcedApps::default(),
             paused_until: BootTime(0),
         }
@@ -155,7 +155,7 @@ impl Apps {
     /// Queues the applications whose scalers, callers or sources report another problem.
     pub(super) fn touch_impaired(&mut self) {
         self.queue.extend(self.scaled.changed(&self.fleet));
-        self.queue.extend(self.calling.changed(&self.fleet.member.shared_state));
+        self.queue.extend(self.reported.changed(&self.fleet.member.shared_state));
         self.queue.extend(self.sourced.changed(&self.fleet.member.shared_state));
     }
 
@@ -194,7 +194,7 @@ impl Apps {
             log.apps.iter().filter(|row| is_old(row.state)).map(|row| row.key.clone()).collect();
         for key in old {
             self.scaled.forget(&key);
-            self.calling.forget(&key);
+            self.reported.forget(&key);
             self.sourced.forget(&key);
             log.set_app(now, &key, None, Voice::Quiet, None);
             self.set_replicas(log, &key, self.foreign_rows(), &[], Voice::Quiet);
@@ -358,7 +358,7 @@ impl Apps {
             log.set_app(wall_now(), key, None, voice, order);
         }
         self.scaled.forget(key);
-        self.calling.forget(key);
+        self.reported.forget(key);
         self.sourced.forget(key);
         // Namesakes of other namespaces only begin their patience anew.
         let namesakes = self.unsettled.extract_if(.., |_, app| app.name == key.name);
@@ -383,7 +383,7 @@ impl Apps {
         let rows = replica_views(snapshot, round.copies);
         let mut view = app_view(snapshot, &rows, round.copies);
         view.conditions.extend(self.scaled.enter(&self.fleet, &key, snapshot));
-        self.calling.enter(&self.fleet.member.shared_state, &key, &snapshot.app, &mut view);
+        self.reported.enter(&self.fleet.member.shared_state, &key, &mut view);
         if self.is_hub() {
             self.sourced.enter(&self.fleet.member.shared_state, &key, snapshot);
         }
