@@ -35,7 +35,10 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
         "Control access",
         &["context", "login", "token", "rules", "privacy", "audit", "certs", "cert", "ca", "site"],
     ),
-    ("Install and run", &["setup", "install", "join", "hub", "agent", "scheduler", "completion", "manual"]),
+    (
+        "Install and run",
+        &["setup", "install", "join", "uninstall", "hub", "agent", "scheduler", "completion", "manual"],
+    ),
     ("Try and test", &["dev", "fault", "simulate"]),
 ];
 

@@ -88,6 +88,9 @@ enum Command {
     Install(install::InstallCommand),
     /// Add a Kubernetes cluster to the fleet: create a join token and install an agent on each node.
     Join(install::JoinArgs),
+    /// Remove CODECO from a Kubernetes cluster, except what holds data. Namespaces, claims, volumes, CodecoApps and the
+    /// hub's state stay.
+    Uninstall(install::UninstallArgs),
     /// Serve the web console: for you on this machine, or with --team for people who sign in.
     Console(Box<server::ConsoleCommand>),
     /// Show a live dashboard of clusters, actors, applications and decisions. Press `?` for the keys.
@@ -263,6 +266,7 @@ fn dispatch(command: Command, session: &mut Session<'_>) -> Result<(), Failure> 
         Command::Setup(command) => command.run(session),
         Command::Install(command) => command.run(session),
         Command::Join(command) => command.run(session),
+        Command::Uninstall(command) => command.run(session),
         Command::Console(command) => command.run(session),
         Command::Top(command) => command.run(session),
         Command::Ask(command) => command.run(session),

@@ -102,12 +102,7 @@ impl ContextCommand {
             }
             Self::Import { file, name, server: server_override } => {
                 let text = read(&file, session)?;
-                let access: AdminAccess = serde_json::from_str(&text).map_err(|e| {
-                    let message = format!("{}: {e}", file.display());
-                    Failure::new(ExitClass::Error, codes::CONTEXTS, message)
-                        .next("expected a JSON object with server, ca and token, like the hub's admin.json")
-                })?;
-                let AdminAccess { server, ca, token } = access;
+                let AdminAccess { server, ca, token } = parse_access(&file.display().to_string(), &text)?;
                 let server = server_override.unwrap_or(server);
                 add(Context { name, server, ca, token, members: Vec::new() }, session)
             }
@@ -128,6 +123,14 @@ impl ContextCommand {
             }
         }
     }
+}
+
+/// Reads what a hub prints with `--print-access`. `origin` names the text in an error.
+pub(crate) fn parse_access(origin: &str, text: &str) -> Result<AdminAccess, Failure> {
+    serde_json::from_str(text).map_err(|error| {
+        Failure::new(ExitClass::Error, codes::CONTEXTS, format!("{origin}: {error}"))
+            .next("expected a JSON object with server, ca and token, like the hub's admin.json")
+    })
 }
 
 /// Validates a context, saves it and switches to it.

@@ -9,7 +9,7 @@ mod certs;
 mod changes;
 mod classes;
 mod cluster;
-mod context;
+pub(crate) mod context;
 mod convert;
 mod delete;
 mod describe;

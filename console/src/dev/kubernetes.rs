@@ -35,11 +35,11 @@ impl Kubernetes {
         session: &mut Session<'_>,
     ) -> Result<Self, Failure> {
         // A failure to print progress is not a reason to stop.
-        let tools = Tools::find_or_build(&mut |progress| drop(writeln!(session.stdout, "{progress}")));
+        let tools = Tools::for_control_plane(&mut |progress| drop(writeln!(session.stdout, "{progress}")));
         let tools = tools.map_err(|e| failed(&e))?;
         let began = Instant::now();
         let folder = state.join("kubernetes");
-        let start = |name: &str| Cluster::start(&tools, &folder.join(name), name);
+        let start = |name: &str| Cluster::start_without_kwok(&tools, &folder.join(name), name);
         let start_all = || {
             let management = start(MANAGEMENT)?;
             management.install_crds()?;
@@ -88,7 +88,6 @@ impl Kubernetes {
     }
 }
 
-/// Describes a node that KWOK (Kubernetes WithOut Kubelet) simulates.
 fn fake_node(number: u32) -> KwokNode {
     KwokNode { name: format!("node-{number}"), labels: Vec::new(), cpu: "4".into(), memory: "4Gi".into() }
 }

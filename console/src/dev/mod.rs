@@ -1,7 +1,7 @@
 //! `codeco dev`: a whole fleet on this machine, in one command.
 
 mod console;
-mod demo;
+pub(crate) mod demo;
 mod kubernetes;
 mod readiness;
 mod screen;
@@ -90,8 +90,8 @@ pub(crate) struct DevCommand {
     #[arg(long)]
     no_example: bool,
     /// Run replicas as pods. Starts a Kubernetes API server with fake nodes for each cluster, and another one
-    /// whose `CodecoApp` objects the hub serves. Requires Go and etcd. The first run builds the Kubernetes
-    /// binaries, which takes about ten minutes.
+    /// whose `CodecoApp` objects the hub serves. Requires etcd, kube-apiserver, kube-controller-manager and
+    /// kubectl. With Go, the last three are built if they are missing, which takes about ten minutes.
     #[arg(long)]
     kubernetes: bool,
     /// Show learning at work: three simulated nodes with an example of their own, on which a week takes 42 s.
@@ -513,7 +513,7 @@ fn print_hints(
 }
 
 /// Returns a flag that is set on SIGINT or SIGTERM.
-fn stop_flag() -> Result<Arc<AtomicBool>, Failure> {
+pub(crate) fn stop_flag() -> Result<Arc<AtomicBool>, Failure> {
     let flag = Arc::new(AtomicBool::new(false));
     let thread_flag = Arc::clone(&flag);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;

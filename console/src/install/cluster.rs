@@ -1,6 +1,7 @@
 //! Client for the API server of the Kubernetes cluster that `codeco install` targets.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -8,7 +9,7 @@ use codeco_fabric::process::HubAddress;
 use codeco_protocol::api::codes;
 use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::core::GroupVersionKind;
+use kube::core::{GroupVersionKind, ObjectMeta};
 use kube::{Client, Config};
 use serde_json::Value;
 use tokio::runtime::Runtime;
@@ -18,7 +19,7 @@ use crate::failure::{ExitClass, Failure};
 /// Timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between polls of the pods' status.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A blocking client for the target cluster.
 pub(super) struct Cluster {
@@ -50,12 +51,19 @@ fn resource(api_version: &str, kind: &str) -> ApiResource {
     ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind))
 }
 
+fn or_absent<T>(answer: Result<T, kube::Error>) -> Result<Option<T>, kube::Error> {
+    match answer {
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
 impl Cluster {
     /// Loads the kubeconfig. No request is sent yet.
     pub(super) fn connect(file: Option<&Path>, context: Option<&str>) -> Result<Self, Failure> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let unusable = |error: String| {
-            Failure::usage(format!("no Kubernetes cluster to install on: {error}"))
+            Failure::usage(format!("found no Kubernetes cluster: {error}"))
                 .next("name one with --kubeconfig FILE and --kube-context NAME")
         };
         let kubeconfig = match file {
@@ -162,18 +170,46 @@ impl Cluster {
         Ok(self.request(kind, api.list(&by_name))?.items)
     }
 
+    fn api(&self, (api_version, kind): (&str, &str), namespace: Option<&str>) -> Api<DynamicObject> {
+        let (client, resource) = (self.client.clone(), resource(api_version, kind));
+        match namespace {
+            Some(namespace) => Api::namespaced_with(client, namespace, &resource),
+            None => Api::all_with(client, &resource),
+        }
+    }
+
+    /// Returns the metadata of a kind's objects with these labels, in all namespaces. An unknown kind has none.
+    pub(super) fn list(&self, kind: (&str, &str), labels: &str) -> Result<Vec<ObjectMeta>, Failure> {
+        let listed = self.request(kind.1, async {
+            or_absent(self.api(kind, None).list_metadata(&ListParams::default().labels(labels)).await)
+        })?;
+        Ok(listed.into_iter().flatten().map(|object| object.metadata).collect())
+    }
+
+    /// Deletes an object after its dependents, unless it is gone.
+    pub(super) fn delete(&self, kind: (&str, &str), object: &ObjectMeta) -> Result<(), Failure> {
+        let (api, name) =
+            (self.api(kind, object.namespace.as_deref()), object.name.as_deref().unwrap_or_default());
+        self.request(name, async { or_absent(api.delete(name, &DeleteParams::foreground()).await) }).map(drop)
+    }
+
+    pub(super) fn exists(&self, kind: (&str, &str), object: &ObjectMeta) -> Result<bool, Failure> {
+        let (api, name) =
+            (self.api(kind, object.namespace.as_deref()), object.name.as_deref().unwrap_or_default());
+        let found = self.request(name, async { or_absent(api.get_metadata(name).await) })?;
+        Ok(found.is_some_and(|found| found.metadata.uid == object.uid))
+    }
+
     /// Merges `change` into a listed object of this kind.
     pub(super) fn merge(
         &self,
-        (api_version, kind): (&str, &str),
-        object: &DynamicObject,
+        kind: (&str, &str),
+        object: &ObjectMeta,
         change: &Value,
     ) -> Result<(), Failure> {
-        let namespace = object.metadata.namespace.as_deref().unwrap_or_default();
-        let name = object.metadata.name.as_deref().unwrap_or_default();
-        let api: Api<DynamicObject> =
-            Api::namespaced_with(self.client.clone(), namespace, &resource(api_version, kind));
-        let label = format!("{kind} {namespace}/{name}");
+        let (namespace, name) = (object.namespace.as_deref(), object.name.as_deref().unwrap_or_default());
+        let (api, label) =
+            (self.api(kind, namespace), format!("{} {}/{name}", kind.1, namespace.unwrap_or_default()));
         self.request(&label, api.patch(name, &PatchParams::default(), &Patch::Merge(change))).map(drop)
     }
 
@@ -208,6 +244,13 @@ impl Cluster {
         }
         let message = format!("the hub's Service got no load balancer in {} s", limit.as_secs());
         Err(failed(message).next("run the command again with --expose node-port --hub HOST:PORT"))
+    }
+
+    /// Returns the address of a Service within the cluster.
+    pub(super) fn cluster_ip(&self, namespace: &str, name: &str) -> Result<IpAddr, Failure> {
+        let service = self.request(name, self.api(("v1", "Service"), Some(namespace)).get(name))?;
+        let address = service.data["spec"]["clusterIP"].as_str().and_then(|text| text.parse().ok());
+        address.ok_or_else(|| failed(format!("the Service {name} has no cluster IP")))
     }
 
     /// Returns the number of nodes.

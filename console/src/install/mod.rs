@@ -7,14 +7,19 @@
 //! | `preflight` | checks of the cluster before anything is installed |
 //! | `ocm`, `addon` | the add-on of Open Cluster Management: its command, and its objects |
 //! | `takeover` | an add-on whose agents OCM has rolled out so far |
+//! | `demo` | hub, agents and the demo in one command |
+//! | `uninstall`, `inventory` | `codeco uninstall`, and the objects that it removes and keeps |
 //! | `cluster` | the API server client: applies objects and waits for pods |
 
 mod addon;
 mod cluster;
+mod demo;
+mod inventory;
 mod objects;
 mod ocm;
 mod preflight;
 mod takeover;
+mod uninstall;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -34,10 +39,13 @@ use crate::session::Session;
 use cluster::Cluster;
 use objects::{InstallComponent, InstallSettings};
 use preflight::Preset;
+pub(crate) use uninstall::UninstallArgs;
 
 /// Subcommands of `install`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum InstallCommand {
+    /// Try CODECO on an empty cluster: install a hub, agents and a demo application, and serve the console. Needs kubectl.
+    Demo(demo::DemoArgs),
     /// Install a hub, or update one that was installed with this command.
     Hub(HubArgs),
     /// Install an agent on each node, or update agents that were installed with this command. `codeco join`
@@ -48,15 +56,28 @@ pub(crate) enum InstallCommand {
     Ocm(ocm::OcmArgs),
 }
 
-/// Options shared by `install` and `join`.
-#[derive(Debug, Args)]
-struct TargetArgs {
-    /// Kubeconfig context of the cluster to install on [default: the current context].
+/// The options that name a Kubernetes cluster.
+#[derive(Debug, Clone, Args)]
+struct ClusterArgs {
+    /// Kubeconfig context of the cluster [default: the current context].
     #[arg(long, value_name = "NAME")]
     kube_context: Option<String>,
     /// Path of the kubeconfig file [default: $KUBECONFIG, or ~/.kube/config].
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
+}
+
+impl ClusterArgs {
+    fn connect(&self) -> Result<Cluster, Failure> {
+        Cluster::connect(self.kubeconfig.as_deref(), self.kube_context.as_deref())
+    }
+}
+
+/// Options shared by `install` and `join`.
+#[derive(Debug, Args)]
+struct TargetArgs {
+    #[command(flatten)]
+    cluster: ClusterArgs,
     /// Namespace to install in. It is created if it does not exist.
     #[arg(short = 'n', long, default_value = "codeco")]
     namespace: codeco_protocol::ids::Namespace,
@@ -81,7 +102,7 @@ struct TargetArgs {
 }
 
 /// Optional features of the agents.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 struct AgentFeatures {
     #[command(flatten)]
     guard: GuardArgs,
@@ -102,7 +123,7 @@ struct AgentFeatures {
 }
 
 /// The choices for the guard.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 struct GuardArgs {
     /// Install the guard that `fence` services need, which is the default. With `install ocm`, also hold up the
     /// add-on's removal while they run.
@@ -233,6 +254,7 @@ const TOKEN_SECONDS: u64 = 24 * 3_600;
 impl InstallCommand {
     pub(crate) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         match self {
+            Self::Demo(args) => args.run(session),
             Self::Hub(args) => args.run(session),
             Self::Agent(args) => args.run(session),
             Self::Ocm(args) => args.run(session),
@@ -255,7 +277,7 @@ impl TargetArgs {
     }
 
     fn kubectl_context(&self) -> String {
-        self.kube_context.as_ref().map_or_default(|name| format!(" --context {name}"))
+        self.cluster.kube_context.as_ref().map_or_default(|name| format!(" --context {name}"))
     }
 
     /// Prints the commands that give access to the installed hub.
@@ -270,10 +292,6 @@ impl TargetArgs {
         )?)
     }
 
-    fn connect(&self) -> Result<Cluster, Failure> {
-        Cluster::connect(self.kubeconfig.as_deref(), self.kube_context.as_deref())
-    }
-
     /// Prints the objects, or applies them and waits for the pods. Returns `true` if the pods are running.
     fn install(
         &self,
@@ -285,7 +303,7 @@ impl TargetArgs {
             output.print(&objects::render(component, &settings)?, session)?;
             return Ok(false);
         }
-        let cluster = self.connect()?;
+        let cluster = self.cluster.connect()?;
         let verb = if self.dry_run { "checking against" } else { "installing on" };
         writeln!(session.stdout, "{verb} {}, namespace {}", cluster.name(), self.namespace)?;
         settings.ports.extend(cluster.api_server_ports());
@@ -339,8 +357,7 @@ fn check_context(session: &Session<'_>) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!("--context {name} selects a CODECO context, and none of that name is known");
-    Err(Failure::usage(message)
-        .next(format!("the Kubernetes cluster to install on is named by --kube-context {name}")))
+    Err(Failure::usage(message).next(format!("the Kubernetes cluster is named by --kube-context {name}")))
 }
 
 impl HubArgs {
@@ -388,6 +405,18 @@ impl AgentArgs {
 
 impl JoinArgs {
     pub(crate) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
+        if self.install(session)? {
+            let cluster = &self.cluster;
+            writeln!(
+                session.stdout,
+                "\n{cluster} has joined. Next:\n  codeco get nodes\n  codeco apply -f FILE"
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Returns `true` if the agents are running.
+    fn install(&self, session: &mut Session<'_>) -> Result<bool, Failure> {
         let mut settings = self.features.install_settings(&self.target)?;
         // A preview changes nothing, so no token is created for it.
         let is_preview = self.target.dry_run || self.target.output.is_some();
@@ -395,7 +424,7 @@ impl JoinArgs {
         if !is_preview {
             let nodes = match self.nodes {
                 Some(nodes) => nodes,
-                None => self.target.connect()?.count_nodes()?.clamp(1, MEMBERS_PER_TOKEN_MAX),
+                None => self.target.cluster.connect()?.count_nodes()?.clamp(1, MEMBERS_PER_TOKEN_MAX),
             };
             let created = self.create_join_token(nodes, session)?;
             if addresses.is_empty() {
@@ -412,14 +441,7 @@ impl JoinArgs {
                 .next("name it: --hub HOST:PORT, such as that of its Service; nothing was installed"));
         }
         settings.settings.push(hubs_setting(&addresses));
-        if self.target.install(InstallComponent::Agent, settings, session)? {
-            let cluster = &self.cluster;
-            writeln!(
-                session.stdout,
-                "\n{cluster} has joined. Next:\n  codeco get nodes\n  codeco apply -f FILE"
-            )?;
-        }
-        Ok(())
+        self.target.install(InstallComponent::Agent, settings, session)
     }
 
     /// Creates one token for all nodes. If the cluster has no electorate yet, the first node founds it.

@@ -15,7 +15,7 @@ const HUB: &str = include_str!("../../../deploy/manifests/hub.yaml");
 const AGENT: &str = include_str!("../../../deploy/manifests/node-agent.yaml");
 const VARIANTS: &str = include_str!("../../../deploy/manifests/variants.json");
 /// Name of the Secret from which the agent chart reads the join token.
-const TOKEN_SECRET: &str = "codeco-join";
+pub(super) const TOKEN_SECRET: &str = "codeco-join";
 /// Name of the guards' DaemonSet.
 pub(super) const GUARD: &str = "codeco-guard";
 /// The folder in which a guard sees the first of its sockets.

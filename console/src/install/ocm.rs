@@ -112,7 +112,7 @@ impl OcmArgs {
             target.install(InstallComponent::Hub, hub, session)?;
             return format.print(&self.addon_objects(&self.hubs, VERSIONS[0])?, session);
         }
-        let cluster = target.connect()?;
+        let cluster = target.cluster.connect()?;
         let version = served_version(&cluster)?;
         takeover::check(&cluster, version)?;
         target.install(InstallComponent::Hub, hub, session)?;

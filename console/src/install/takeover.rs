@@ -47,7 +47,8 @@ pub(super) fn adopt(cluster: &Cluster, version: &str, dry_run: bool) -> Result<u
         failure = None;
         for addon in cluster.all_named(&api_version, KIND, ADDON)? {
             let Some(change) = adoption(&addon, wall_now()) else { continue };
-            let written = if dry_run { Ok(()) } else { cluster.merge((&api_version, KIND), &addon, &change) };
+            let written =
+                if dry_run { Ok(()) } else { cluster.merge((&api_version, KIND), &addon.metadata, &change) };
             match written {
                 Ok(()) => adopted += 1,
                 Err(error) => failure = Some(error),

@@ -11,6 +11,7 @@ use codeco_protocol::ids::MemberId;
 use codeco_transport::identity::write_private;
 use serde::Serialize;
 
+use super::fake_kubelet::FakeKubelet;
 use super::{KubernetesError, Tools};
 use crate::local::{Process, file, free_tcp, stop_all};
 
@@ -129,6 +130,7 @@ pub struct Cluster {
     /// Arguments besides the usual ones.
     further: Vec<(KubernetesComponent, String)>,
     running: Vec<(KubernetesComponent, Process)>,
+    fake_kubelet: Option<FakeKubelet>,
 }
 
 impl Cluster {
@@ -152,14 +154,29 @@ impl Cluster {
     ) -> Result<Self, KubernetesError> {
         let mut cluster = Self::prepare(tools, folder, name)?;
         cluster.admission = admission.map(Path::to_owned);
-        for component in [KubernetesComponent::Etcd, KubernetesComponent::ApiServer] {
-            cluster.start_component(component)?;
-        }
-        cluster.wait_ready()?;
-        for component in [KubernetesComponent::ControllerManager, KubernetesComponent::Kwok] {
-            cluster.start_component(component)?;
-        }
+        cluster.start_control_plane()?;
+        cluster.start_component(KubernetesComponent::Kwok)?;
         Ok(cluster)
+    }
+
+    /// Like [`Self::start`], with a built-in stand-in for kwok.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn start_without_kwok(tools: &Tools, folder: &Path, name: &str) -> Result<Self, KubernetesError> {
+        let mut cluster = Self::prepare(tools, folder, name)?;
+        cluster.start_control_plane()?;
+        let kubeconfig = cluster.kubeconfig();
+        cluster.fake_kubelet = Some(FakeKubelet::start(&kubeconfig).map_err(file(&kubeconfig, "use"))?);
+        Ok(cluster)
+    }
+
+    fn start_control_plane(&mut self) -> Result<(), KubernetesError> {
+        for component in [KubernetesComponent::Etcd, KubernetesComponent::ApiServer] {
+            self.start_component(component)?;
+        }
+        self.wait_ready()?;
+        self.start_component(KubernetesComponent::ControllerManager)
     }
 
     /// Starts a cluster for real kubelets: with the scheduler, with tokens in pods, and without kwok. The API
@@ -200,6 +217,7 @@ impl Cluster {
             mounts_tokens: false,
             further: Vec::new(),
             running: Vec::new(),
+            fake_kubelet: None,
         };
         let accounts_key = cluster.folder.join("accounts.key");
         if !accounts_key.exists() {

@@ -5,6 +5,7 @@
 //! from their Go modules (`tests/kubernetes/go.mod`) into the user's cache folder.
 
 mod cluster;
+mod fake_kubelet;
 mod tools;
 
 pub use cluster::{Cluster, KubernetesComponent, KwokNode, merged_kubeconfig};

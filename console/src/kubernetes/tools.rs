@@ -116,6 +116,30 @@ impl Tools {
         Ok(tools)
     }
 
+    /// Finds the programs of a control plane: on the `PATH`, in `CODECO_KUBERNETES_READY`, or from an earlier build. Only
+    /// if one is missing and Go is installed are they built.
+    ///
+    /// # Errors
+    /// [`KubernetesError`]: a program is missing, or cannot be built.
+    pub fn for_control_plane(report: &mut dyn FnMut(&str)) -> Result<Self, KubernetesError> {
+        let mut tools = Self::locate(env_path(READY_VARIABLE).as_deref(), cache_folder(), etcd()?);
+        for program in ["kube-apiserver", "kube-controller-manager", "kubectl"] {
+            if let Some(path) = on_path(program) {
+                tools.ready.entry(program).or_insert(path);
+            }
+            if tools.program(program).is_file() {
+                continue;
+            }
+            if on_path("go").is_some() {
+                return Self::find_or_build(report);
+            }
+            let remedy =
+                "install it, for example with conda-forge's packages kubernetes-server and kubernetes-client";
+            return Err(KubernetesError::Missing { program, remedy });
+        }
+        Ok(tools)
+    }
+
     /// Describes the prerequisites of [`Tools::find_or_build`] that this machine lacks. Builds nothing.
     #[must_use]
     pub fn missing() -> Option<String> {

@@ -81,7 +81,7 @@ fn refused(message: impl Into<String>, remedy: &str) -> Failure {
 }
 
 /// Reads one line of standard input, and asks for it if that is a terminal.
-fn ask(question: &str, session: &mut Session<'_>) -> Result<String, Failure> {
+pub(crate) fn ask(question: &str, session: &mut Session<'_>) -> Result<String, Failure> {
     if can_ask() {
         write!(session.stderr, "{question}: ")?;
         session.stderr.flush()?;
@@ -99,6 +99,6 @@ fn ask(question: &str, session: &mut Session<'_>) -> Result<String, Failure> {
     Ok(String::from_utf8_lossy(&line).trim().to_owned())
 }
 
-fn can_ask() -> bool {
+pub(crate) fn can_ask() -> bool {
     std::io::IsTerminal::is_terminal(&std::io::stdin())
 }

@@ -3,7 +3,7 @@
 mod balancer;
 mod replica;
 
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
@@ -20,6 +20,10 @@ const PORTS_FILE: &str = "demo-ports.json";
 /// A link to this binary. The stored application names the link, so it survives a move of the binary.
 const BINARY_LINK: &str = "codeco";
 const HANDLERS_MAX: usize = 16;
+/// The service that clients call.
+pub(crate) const FRONT_SERVICE: &str = "edge-cache";
+/// The port of every service on Kubernetes.
+pub(crate) const POD_PORT: u16 = 8080;
 
 /// The demo's ports. They differ between fleets, so that several can run on one machine.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -28,6 +32,38 @@ struct Ports {
     cache: u16,
     transcoder: u16,
     origin: u16,
+}
+
+/// Fills in the template for a fleet of this shape. `command` is a JSON list.
+fn manifest(ports: Ports, command: &str, clusters: u32, nodes: u32) -> String {
+    TEMPLATE
+        .replace("{{origin}}", &ports.origin.to_string())
+        .replace("{{transcoder}}", &ports.transcoder.to_string())
+        .replace("{{cache}}", &ports.cache.to_string())
+        // Each replica of a service needs a node for its port, and a drain needs a spare one.
+        .replace("{{replicas}}", if nodes > 2 { "2" } else { "1" })
+        .replace("{{cache-site}}", if clusters > 1 { "edge-2" } else { "edge-1" })
+        .replace("{{command}}", command)
+}
+
+/// Returns the demo as a `CodecoApp` for one Kubernetes cluster. `image` has the `codeco` binary.
+pub(crate) fn manifest_for_pods(image: &str) -> io::Result<serde_json::Value> {
+    let ports = Ports { page: POD_PORT, cache: POD_PORT, transcoder: POD_PORT, origin: POD_PORT };
+    // `kubectl port-forward` connects to a pod's loopback.
+    let text = manifest(ports, r#"["/codeco", "dev", "demo-server"]"#, 1, 1).replace("$(POD_IP)", "0.0.0.0");
+    let mut app: serde_json::Value = serde_yaml_ng::from_str(&text).map_err(io::Error::other)?;
+    app["metadata"]["namespace"] = "default".into();
+    for service in app["spec"]["codecoapp-msspec"].as_array_mut().into_iter().flatten() {
+        service["podspec"]["containers"][0]["image"] = image.into();
+    }
+    Ok(app)
+}
+
+/// Calls the demo, and returns the replicas that have answered.
+pub(crate) fn describe_call(address: SocketAddr) -> io::Result<String> {
+    let replicas: Vec<String> =
+        replica::call(&address.to_string())?.into_iter().map(|hop| hop.replica).collect();
+    Ok(replicas.join(" → "))
 }
 
 /// The demo's files in a fleet's state folder.
@@ -56,14 +92,7 @@ impl Demo {
         command[0] = self.folder.join(BINARY_LINK).into();
         command.extend(["dev".into(), "demo-server".into()]);
         let command: Vec<_> = command.iter().map(|word| word.to_string_lossy()).collect();
-        let text = TEMPLATE
-            .replace("{{origin}}", &ports.origin.to_string())
-            .replace("{{transcoder}}", &ports.transcoder.to_string())
-            .replace("{{cache}}", &ports.cache.to_string())
-            // Each replica of a service needs a node for its port, and a drain needs a spare one.
-            .replace("{{replicas}}", if nodes > 2 { "2" } else { "1" })
-            .replace("{{cache-site}}", if clusters > 1 { "edge-2" } else { "edge-1" })
-            .replace("{{command}}", &serde_json::to_string(&command)?);
+        let text = manifest(ports, &serde_json::to_string(&command)?, clusters, nodes);
         let path = self.folder.join("media-streaming.yaml");
         fs::write(&path, &text)?;
         fs::write(self.folder.join(PORTS_FILE), serde_json::to_vec(&ports)?)?;

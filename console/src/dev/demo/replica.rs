@@ -71,6 +71,7 @@ impl ReplicaArgs {
             variable(ENV_FENCING_TOKEN)?
         )?;
         session.stdout.flush()?;
+        let node = variable("POD_IP").ok().and_then(|address| address.parse().ok()).unwrap_or(listen.ip());
         let segments = Arc::new(AtomicU64::new(1));
         Ok(super::serve(listener, move || {
             let mut hops = match upstream.as_deref().map(call).transpose() {
@@ -78,7 +79,7 @@ impl ReplicaArgs {
                 Err(error) => return (StatusCode::BAD_GATEWAY, error.to_string()).into_response(),
             };
             let answer = format!("{text} segment {}", segments.fetch_add(1, Ordering::Relaxed));
-            hops.insert(0, Hop { replica: replica.clone(), node: listen.ip(), answer });
+            hops.insert(0, Hop { replica: replica.clone(), node, answer });
             Json(hops).into_response()
         })?)
     }
