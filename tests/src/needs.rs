@@ -111,7 +111,13 @@ pub static POD_NETWORKS: Need = Need {
 /// Several real nodes in one cluster.
 pub static BED: Need = Need { missing: || (POD_NETWORKS.missing)(), prepare: build };
 
-/// Those, and a registry of images.
+/// Those, and the binary of 0.3.0.
+pub static BED_AND_RELEASE_0_3_0: Need = Need {
+    missing: || (BED.missing)().or_else(|| CODECO_OF_0_3_0.missing()),
+    prepare: || build().and_then(|()| CODECO_OF_0_3_0.build()),
+};
+
+/// Several real nodes, and a registry of images.
 pub static BED_AND_REGISTRY: Need =
     Need { missing: || (BED.missing)().or_else(|| missing_program("docker-registry")), prepare: build };
 

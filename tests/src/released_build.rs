@@ -18,7 +18,7 @@ const TODAYS_PROFILE: [&str; 3] = [
 /// A program of a released version.
 #[derive(Debug)]
 pub struct ReleasedProgram {
-    commit: &'static str,
+    pub(crate) commit: &'static str,
     name: &'static str,
 }
 

@@ -105,10 +105,13 @@ fn main() -> ExitCode {
         &[
             kubernetes_bed::daily::STORIES,
             kubernetes_bed::faults::STORIES,
+            kubernetes_bed::lifecycle::STORIES,
             kubernetes_bed::nodes::STORIES,
             kubernetes_bed::objects::STORIES,
             kubernetes_bed::releases::STORIES,
             kubernetes_bed::scaling::STORIES,
+            kubernetes_bed::shared_cluster::STORIES,
+            kubernetes_bed::stateful::STORIES,
             kubernetes_bed::STORIES,
             containers::baseline::STORIES,
             containers::both_kinds::STORIES,

@@ -29,18 +29,36 @@ pub(super) struct Images {
 }
 
 impl Images {
-    pub(super) fn pack(folder: &Path) -> Result<Self, TestError> {
+    /// Hub and agents run `daemons`. The command is always today's.
+    pub(super) fn pack(folder: &Path, daemons: &Path) -> Result<Self, TestError> {
         fs::create_dir_all(folder).map_err(TestError::file(folder))?;
         let this = Self { folder: folder.to_owned(), shell: pack_image(folder)? };
         // Symbols are half of a debug program, and each node hashes and unpacks its image.
         run(Command::new("strip").arg("-o").arg(this.command()).arg(program()), "")?;
+        let daemons = if daemons == Path::new(&program()) { this.command() } else { daemons.to_owned() };
         for name in ["codeco-hub", "codeco-agent"] {
-            let link = folder.join(name);
-            fs::hard_link(this.command(), &link).map_err(TestError::file(&link))?;
-            let archive = link.with_extension("tar");
-            run(Command::new(deploy("images/pack")).arg(link).arg(format!("{name}:{TAG}")).arg(archive), "")?;
+            this.pack_program(&daemons, name, TAG)?;
         }
         Ok(this)
+    }
+
+    /// Packs a program as the image `NAME:TAG` unless that exists, and returns its archive.
+    pub(super) fn pack_program(&self, program: &Path, name: &str, tag: &str) -> Result<PathBuf, TestError> {
+        let (folder, archive) = (self.folder.join(tag), self.archive(name, tag));
+        if !archive.exists() {
+            fs::create_dir_all(&folder).map_err(TestError::file(&folder))?;
+            let link = folder.join(name);
+            std::os::unix::fs::symlink(program, &link).map_err(TestError::file(&link))?;
+            run(
+                Command::new(deploy("images/pack")).arg(link).arg(format!("{name}:{tag}")).arg(&archive),
+                "",
+            )?;
+        }
+        Ok(archive)
+    }
+
+    fn archive(&self, name: &str, tag: &str) -> PathBuf {
+        self.folder.join(tag).join(name).with_extension("tar")
     }
 
     /// The command `codeco`.
@@ -50,10 +68,7 @@ impl Images {
 
     /// The archives that a node imports.
     pub(super) fn archives(&self, runs_hub: bool) -> Vec<PathBuf> {
-        vec![
-            self.shell.clone(),
-            self.folder.join(if runs_hub { "codeco-hub.tar" } else { "codeco-agent.tar" }),
-        ]
+        vec![self.shell.clone(), self.archive(if runs_hub { "codeco-hub" } else { "codeco-agent" }, TAG)]
     }
 }
 

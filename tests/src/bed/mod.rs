@@ -44,7 +44,7 @@ pub use self::node::Node;
 pub use self::observers::{LeadWatch, OnceWatch, Requests, copies, request};
 pub use self::search::{Capture, Finds};
 use crate::netlab::OwnNetwork;
-use crate::{TestError, kubernetes, until};
+use crate::{ReleasedProgram, TestError, kubernetes, until};
 
 /// The cluster of the hub and of the applications' objects.
 pub const MANAGEMENT: &str = "management";
@@ -62,6 +62,8 @@ pub struct Bed {
     nodes: Vec<Node>,
     clusters: Vec<Cluster>,
     images: Images,
+    /// The folder with the charts that are installed.
+    charts: PathBuf,
     tools: Tools,
     /// The hub's UDP address, as other clusters reach it.
     hub: String,
@@ -77,10 +79,66 @@ impl Bed {
     /// # Errors
     /// [`TestError`].
     pub fn start() -> Result<Self, TestError> {
-        let mut bed = Self::empty()?;
-        bed.add_cluster(MANAGEMENT, 1)?;
-        bed.install_hub()?;
-        Ok(bed)
+        Self::empty()?.with_hub()
+    }
+
+    /// Like [`Self::start`], with the images and charts of a release.
+    ///
+    /// # Errors
+    /// [`TestError`].
+    pub fn start_released(release: &ReleasedProgram) -> Result<Self, TestError> {
+        let mut bed = Self::with_daemons(&release.path())?;
+        let archive = bed.folder().join("charts.tar");
+        let mut git = Command::new("git");
+        run(
+            git.current_dir(deploy(".."))
+                .args(["archive", release.commit, "deploy/helm", "--output"])
+                .arg(&archive),
+            "",
+        )?;
+        run(Command::new("tar").arg("-xf").arg(&archive).current_dir(bed.folder()), "")?;
+        bed.charts = bed.folder().join("deploy/helm");
+        bed.with_hub()
+    }
+
+    /// Has later installations use today's charts.
+    pub fn use_todays_charts(&mut self) {
+        self.charts = todays_charts();
+    }
+
+    /// Gives a node today's program as the image `NAME:TAG`.
+    ///
+    /// # Errors
+    /// [`TestError`].
+    pub fn load_image(&self, node: &str, name: &str, tag: &str) -> Result<(), TestError> {
+        let archive = self.images.pack_program(&self.images.command(), name, tag)?;
+        self.node(node)
+            .run(&["ctr", "-n", "k8s.io", "images", "import", &archive.display().to_string()])
+            .map(drop)
+    }
+
+    /// Gives a cluster a volume of 1 GiB in a folder of one node.
+    ///
+    /// # Errors
+    /// [`TestError`].
+    pub fn add_volume(&self, node: &str, name: &str, class: Option<&str>) -> Result<(), TestError> {
+        let folder = format!("/var/lib/{name}");
+        self.node(node).run(&["mkdir", &folder])?;
+        let here = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [node]});
+        let volume = json!({
+            "capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "local": {"path": folder},
+            "storageClassName": class, "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
+        });
+        self.apply(
+            self.node(node).cluster(),
+            &json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": volume}),
+        )
+    }
+
+    fn with_hub(mut self) -> Result<Self, TestError> {
+        self.add_cluster(MANAGEMENT, 1)?;
+        self.install_hub()?;
+        Ok(self)
     }
 
     /// Makes a bed without any cluster. The calling thread stays in its network.
@@ -88,13 +146,27 @@ impl Bed {
     /// # Errors
     /// [`TestError`].
     pub fn empty() -> Result<Self, TestError> {
+        Self::with_daemons(Path::new(&crate::program()))
+    }
+
+    fn with_daemons(daemons: &Path) -> Result<Self, TestError> {
         let began = Instant::now();
         let network = OwnNetwork::enter()?;
         network.forward()?;
         let folder = crate::folder("bed-").map_err(TestError::file(&std::env::temp_dir()))?;
-        let images = Images::pack(&folder.path().join("images"))?;
+        let images = Images::pack(&folder.path().join("images"), daemons)?;
         let (nodes, clusters, hub) = (Vec::new(), Vec::new(), String::new());
-        Ok(Self { nodes, clusters, images, tools: kubernetes(), hub, began, folder, network })
+        Ok(Self {
+            nodes,
+            clusters,
+            images,
+            charts: todays_charts(),
+            tools: kubernetes(),
+            hub,
+            began,
+            folder,
+            network,
+        })
     }
 
     /// Prints a step of the story, with the seconds since the bed's start.
@@ -271,8 +343,7 @@ impl Bed {
     /// # Errors
     /// As [`Self::helm`].
     pub fn install(&self, cluster: &str, chart: &str, values: &str) -> Result<(), TestError> {
-        let charts = std::env::var_os(CHARTS_VARIABLE).map_or_else(|| deploy("helm"), PathBuf::from);
-        let (release, folder) = (format!("codeco-{chart}"), charts.join(chart).display().to_string());
+        let (release, folder) = (format!("codeco-{chart}"), self.charts.join(chart).display().to_string());
         let options =
             ["--namespace=codeco", "--create-namespace", "--reset-then-reuse-values", "--wait", PATIENCE];
         self.helm(
@@ -285,16 +356,7 @@ impl Bed {
 
     fn install_hub(&mut self) -> Result<(), TestError> {
         let node = self.node(HUB_NODE);
-        node.run(&["mkdir", "/var/lib/hub"])?;
-        let here = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [HUB_NODE]});
-        let volume = json!({
-            "capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "local": {"path": "/var/lib/hub"},
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
-        });
-        self.apply(
-            MANAGEMENT,
-            &json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "hub"}, "spec": volume}),
-        )?;
+        self.add_volume(HUB_NODE, "hub", None)?;
         self.install(MANAGEMENT, "hub", &format!("service.type=NodePort,image.tag={}", images::TAG))?;
         let address = |port: &str| {
             let path = format!("-o=jsonpath={{.spec.ports[?(@.name==\"{port}\")].nodePort}}");
@@ -327,6 +389,14 @@ impl Bed {
             "stringData": {"token": token.trim()},
         });
         self.apply(cluster, &secret)?;
+        self.reinstall_agents(cluster, values)
+    }
+
+    /// Does the same without a token, for nodes that have joined before.
+    ///
+    /// # Errors
+    /// [`TestError`].
+    pub fn reinstall_agents(&self, cluster: &str, values: &[&str]) -> Result<(), TestError> {
         let mut all = vec![format!("hubs={{{}}},image.tag={}", self.hub, images::TAG)];
         if cluster == MANAGEMENT {
             let others = format!("kubernetes.io/hostname!={HUB_NODE}");
@@ -383,6 +453,10 @@ impl Drop for Bed {
             self.hold();
         }
     }
+}
+
+fn todays_charts() -> PathBuf {
+    std::env::var_os(CHARTS_VARIABLE).map_or_else(|| deploy("helm"), PathBuf::from)
 }
 
 /// Path of a file or folder in `deploy/`.

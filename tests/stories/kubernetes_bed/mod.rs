@@ -7,15 +7,21 @@
 //! | `nodes` | nodes are replaced and die, and the agents are upgraded |
 //! | `objects` | a ConfigMap and Secrets travel with their application |
 //! | `scaling` | pods follow their load, and a channel wakes them |
+//! | `stateful` | PostgreSQL keeps its data, and a `fence` pod restarts single containers |
+//! | `shared_cluster` | the confined installation: permissions, Pod Security and drift |
+//! | `lifecycle` | the demo, uninstalling, and the upgrade from 0.3.0 |
 //! | `daily` | ports, shells and logs of pods |
 //! | `faults` | the troubles of daily work, case by case |
 
 pub(crate) mod daily;
 pub(crate) mod faults;
+pub(crate) mod lifecycle;
 pub(crate) mod nodes;
 pub(crate) mod objects;
 pub(crate) mod releases;
 pub(crate) mod scaling;
+pub(crate) mod shared_cluster;
+pub(crate) mod stateful;
 
 use std::net::SocketAddr;
 
@@ -109,6 +115,21 @@ fn wait_for_answer(bed: &Bed, node: &str, server: SocketAddr, path: &str, wanted
         let answer = bed.node(node).request(server, path)?;
         if answer == wanted { Ok(()) } else { Err(answer) }
     });
+}
+
+/// Waits until `kubectl get` of `what` prints `expected` for a JSONPath.
+fn wait_for_field(bed: &Bed, cluster: &str, what: &str, path: &str, expected: &str) {
+    let output = format!("-o=jsonpath={path}");
+    let arguments: Vec<&str> = ["get", &output].into_iter().chain(what.split(' ')).collect();
+    until(&format!("{what} to have {path} {expected:?}"), || {
+        let found = bed.kubectl(cluster, &arguments).map_err(|error| error.to_string())?;
+        if found == expected { Ok(()) } else { Err(found) }
+    });
+}
+
+/// Runs kubectl with the words of a line.
+fn kubectl(bed: &Bed, cluster: &str, line: &str) -> String {
+    bed.kubectl(cluster, &line.split(' ').collect::<Vec<_>>()).unwrap()
 }
 
 /// The items that `codeco get` lists.

@@ -4,7 +4,9 @@ use codeco_tests::bed::{Bed, MANAGEMENT};
 use codeco_tests::{BED, Story, story};
 use serde_json::{Value, json};
 
-use super::{EDGE, OTHER_EDGE, PORT, application, condition, listed, pods, server, wait_ready};
+use super::{
+    EDGE, OTHER_EDGE, PORT, application, condition, kubectl, listed, pods, server, wait_for_field, wait_ready,
+};
 use crate::stage::until;
 
 pub(crate) const STORIES: &[Story] =
@@ -65,6 +67,10 @@ fn long_pods_follow_their_load_and_a_channel_wakes_them() {
     bed.apply(MANAGEMENT, &application("web", &pod, &placed(EDGE, &autoscale))).unwrap();
     await_pods(&bed, EDGE, "web", 3);
     wait_ready(&bed, "web");
+    until("the object's event to name the cluster", || {
+        let events = kubectl(&bed, MANAGEMENT, "get events --field-selector=reason=Scaled");
+        if events.contains("to 3 in cluster edge-1") { Ok(()) } else { Err(events) }
+    });
     until("the disruption budget to leave out the parked replicas", || {
         let budget = bed.get(EDGE, &["poddisruptionbudget", "web.web"]).map_err(|error| error.to_string())?;
         if budget["spec"]["minAvailable"] == 2 { Ok(()) } else { Err(budget["spec"].to_string()) }
@@ -81,6 +87,17 @@ fn long_pods_follow_their_load_and_a_channel_wakes_them() {
     bed.apply(MANAGEMENT, &sleeper).unwrap();
     wait_ready(&bed, "sleeper");
     await_pods(&bed, OTHER_EDGE, "sleeper", 0);
+    wait_ready(&bed, "sleeper");
+    let node = bed.nodes_of(OTHER_EDGE).remove(0);
+    bed.power_off(&node);
+    wait_for_field(
+        &bed,
+        MANAGEMENT,
+        "codecoapp/sleeper",
+        r#"{.status.conditions[?(@.type=="Ready")].status}"#,
+        "Unknown",
+    );
+    bed.power_on(&node).unwrap();
     wait_ready(&bed, "sleeper");
     bed.apply(MANAGEMENT, &caller(EDGE)).unwrap();
     await_pods(&bed, EDGE, "caller", 1);
