@@ -500,7 +500,7 @@ rules:
     verbs: [list]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    verbs: [list, create, patch]
+    verbs: [create, patch]
   # What it would do with pods of others, and how this cluster stands.
   - apiGroups: [codeco.he-codeco.eu]
     resources: [edgeclusters]

@@ -63,8 +63,9 @@ fn kubectl_scale_changes_the_count_and_replaces_no_copy() {
     let fleet = fleet_of(&cluster);
     apply(&cluster, &shop(&json!({"services": {"db": {"replicas": 1}}})));
     let first = await_count(&fleet, &cluster, 1);
-    let unset = kubectl(&cluster, &format!("get --raw {SCALE}")).unwrap_err();
-    assert!(unset.contains(".spec.placement.replicas") && unset.contains("does not exist"), "{unset}");
+    let unset: Value =
+        serde_json::from_str(&kubectl(&cluster, &format!("get --raw {SCALE}")).unwrap()).unwrap();
+    assert_eq!(unset["spec"]["replicas"], 1);
 
     kubectl(&cluster, "scale codecoapp shop --replicas=3").unwrap();
     let more = await_count(&fleet, &cluster, 3);

@@ -103,8 +103,11 @@ pub(crate) fn refused_pods_stall_in_the_api_servers_words(fleet: &Fleet, cluster
     // Only pods with a deadline count for this quota.
     let limited = json!({ "containers": [{}], "restartPolicy": "Never", "activeDeadlineSeconds": 3600 });
     apply(cluster, &app("limited", limited, &impatient));
-    for (name, words) in [("shop", "no more than 15 characters"), ("limited", "quota")] {
-        await_verdict(fleet, cluster, name, "Ready=False Stalled=True", words);
+    // The API server also refuses the port's name as the target of the Service.
+    for (name, further, words) in
+        [("shop", " ObjectsSynced=False", "no more than 15 characters"), ("limited", "", "quota")]
+    {
+        await_verdict(fleet, cluster, name, &format!("Ready=False Stalled=True{further}"), words);
         await_event(fleet, cluster, name, "Rejected", words);
     }
     apply(cluster, &app("shop", plain_pod(), &json!({})));

@@ -34,7 +34,7 @@ use tokio::sync::{Notify, watch};
 use super::claim::{ClaimContext, claimed_by};
 use super::events::AppEventRecorder;
 use super::objects::{resource, revision};
-use super::serving::{Listed, Round};
+use super::serving::{Listed, Round, withdraw_readiness};
 use super::sources::Sources;
 use super::tracked::TrackedObject;
 use crate::fleet::Filter;
@@ -210,8 +210,11 @@ async fn serve(server: Server, lease_expiry: LeaseExpiry, tasks: &TaskGroup) {
                 }
                 None => return,
             },
-            // Helm reads the status right after its last write, and would take the earlier `Ready` for its own.
-            () = source_changed.notified() => ticks.reset_immediately(),
+            () = source_changed.notified() => {
+                let objects = futures::stream::iter(controller.objects.values_mut());
+                objects.for_each_concurrent(CONCURRENT_OBJECTS_MAX, |it| withdraw_readiness(&controller.server, it)).await;
+                ticks.reset_immediately();
+            }
             _ = ticks.tick() => {
                 controller.reconcile().await;
                 // After a long round the next is due at once, and would work on objects from before it.

@@ -70,6 +70,26 @@ pub(super) struct Round<'a> {
     pub(super) event_reads: AtomicUsize,
 }
 
+fn objects_changed() -> Judgement {
+    let message = "an object that it uses has changed, and is about to be applied";
+    Judgement::reconciling(Reason::ObjectsChanged, message.to_owned())
+}
+
+/// Withdraws `Ready` from an application whose objects have changed, without waiting for the fleet's lists. Helm
+/// reads the status right after its last write, and would take the earlier `Ready` for its own.
+pub(super) async fn withdraw_readiness(server: &Server, tracked: &mut TrackedObject) {
+    let before = tracked.written_status.as_ref().filter(|it| it.is_ready());
+    if before.is_none() || tracked.sources.changed_at().is_none() {
+        return;
+    }
+    let status = AppStatus::new(tracked.generation(), &objects_changed(), &rfc3339(wall_now()));
+    let status = status.over(before).with_transition_times(before);
+    // After a failure, the next round writes it.
+    if write_status(&server.client, &tracked.object, &status).await.is_ok() {
+        tracked.written_status = Some(status);
+    }
+}
+
 impl Round<'_> {
     /// Performs the next step for an object.
     pub(super) async fn step(
@@ -162,10 +182,7 @@ impl Round<'_> {
             }
             (Outcome::Refused(message), _) => Judgement::refused(Stage::Stalled, message),
             (Outcome::Unanswered(why), _) => Judgement::delayed(Reason::HomeUnavailable, why),
-            (Outcome::Taken(_), Some(_)) if tracked.sources.changed_at().is_some() => Judgement::reconciling(
-                Reason::ObjectsChanged,
-                "an object that it uses has changed, and is about to be applied".to_owned(),
-            ),
+            (Outcome::Taken(_), Some(_)) if tracked.sources.changed_at().is_some() => objects_changed(),
             (Outcome::Taken(_), Some(listed)) => self.judge(tracked, listed).await,
             (Outcome::TakenEarlier, Some(listed)) => {
                 let judgement = self.judge(tracked, listed).await;

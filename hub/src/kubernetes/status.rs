@@ -254,19 +254,18 @@ impl AppStatus {
         self.holding(READY).is_some()
     }
 
-    /// Returns the status of an application that was changed or deleted while its hub is unreachable. All but the
-    /// verdict keeps its value, also the generation, which no hub has acted on.
+    /// Returns the status of an application that was changed or deleted while its hub is unreachable.
     pub(super) fn waiting(before: Option<&Self>, generation: i64, message: &str, now: &str) -> Self {
-        let judgement = Judgement::delayed(Reason::HubNotHeard, message.to_owned());
-        let fresh = Self::new(generation, &judgement, now);
+        Self::new(generation, &Judgement::delayed(Reason::HubNotHeard, message.to_owned()), now).over(before)
+    }
+
+    /// Returns `before` with the verdict of this status. All else keeps its value, also the generation.
+    pub(super) fn over(self, before: Option<&Self>) -> Self {
         match before.cloned() {
-            Some(before) => Self {
-                status: fresh.status,
-                error_msg: fresh.error_msg,
-                conditions: fresh.conditions,
-                ..before
-            },
-            None => Self { observed_generation: 0, ..fresh },
+            Some(before) => {
+                Self { status: self.status, error_msg: self.error_msg, conditions: self.conditions, ..before }
+            }
+            None => Self { observed_generation: 0, ..self },
         }
     }
 

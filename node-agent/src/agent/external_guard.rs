@@ -60,7 +60,8 @@ impl ExternalGuard {
             "name the runtime's socket: guard.criSocket in the agents' chart, or `codeco join --cri-socket`; \
              guard.criGroup is the group that may write to it"
         } else {
-            "look at this node's pod of the DaemonSet codeco-guard"
+            "check this node's pod of the DaemonSet codeco-guard; if there is none, guard.nodeSelector in the agents' \
+             chart may exclude the node"
         };
         CheckView::new("guard", verdict, "looked at the connection to it", found).with_fix(next)
     }

@@ -90,6 +90,21 @@ fn containers_restart_alone(bed: &Bed) {
     assert_eq!(run_in(bed, "exporter", &["busybox", "ls", "/scratch"]).unwrap().trim(), "kept");
 }
 
+fn deleted_claim_is_reported_until_its_volume_is_attached_again(bed: &Bed, mut claim: Value) {
+    let volume = kubectl(bed, EDGE, "get pvc/data -o=jsonpath={.spec.volumeName}");
+    kubectl(bed, EDGE, "delete pvc/data --wait=false");
+    kubectl(bed, EDGE, "delete pods -l app.kubernetes.io/name=db");
+    until("the object to report the claim", || {
+        let message =
+            kubectl(bed, MANAGEMENT, "get codecoapp/db -o=jsonpath={.status.conditions[*].message}");
+        if message.contains("PersistentVolumeClaim/data was deleted") { Ok(()) } else { Err(message) }
+    });
+    assert_eq!(kubectl(bed, EDGE, "get pvc,pods -o=name"), "");
+    kubectl(bed, EDGE, &format!(r#"patch pv/{volume} -p {{"spec":{{"claimRef":null}}}}"#));
+    claim["spec"]["volumeName"] = volume.into();
+    bed.apply(EDGE, &claim).unwrap();
+}
+
 /// The kubelet of a node without an agent tries to bring back the pod, after the guard's kill and after a reboot.
 fn stopped_pod_never_starts_again(bed: &mut Bed) {
     let once = OnceWatch::start(&mark(FENCED));
@@ -195,6 +210,9 @@ fn long_postgresql_keeps_every_write_on_a_propagated_claim() {
     wait_for_cleanup(&bed);
     bed.reinstall_agents(EDGE, &values).unwrap();
     writes.check_and_add(&bed, "reinstalling the agents");
+
+    deleted_claim_is_reported_until_its_volume_is_attached_again(&bed, claim);
+    writes.check_and_add(&bed, "deleting the claim at the edge");
 
     kubectl(&bed, MANAGEMENT, &format!("delete codecoapp/db {PATIENCE}"));
     stopped_pod_never_starts_again(&mut bed);

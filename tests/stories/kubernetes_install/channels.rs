@@ -83,6 +83,7 @@ pub(super) fn use_the_rights_for_slices(stage: &Stage, hub: &str) {
     };
     apply(stage, "far");
     await_use("create");
+    await_use("list");
     stage.codeco(&["delete", "app/across", "--wait"]).unwrap();
     await_use("delete");
 }

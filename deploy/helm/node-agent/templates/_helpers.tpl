@@ -178,5 +178,5 @@ codeco-standing-token
   verbs: [list]
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
-  verbs: [list, create, patch]
+  verbs: [create, patch]
 {{- end -}}

@@ -271,7 +271,8 @@ impl AgentOptions {
             advertise: self.advertise.map(check_advertised).transpose()?,
             dial_out_only: self.dial_out_only,
             logs: super::logs::settings(self)?,
-            join: self.join.as_deref().map(parse_join).transpose()?,
+            // An emptied Secret or variable must not stop an agent that has already joined.
+            join: self.join.as_deref().filter(|it| !it.trim().is_empty()).map(parse_join).transpose()?,
             runtime: self.runtime.unwrap_or(RuntimeKind::Process),
             kubeconfig: self.kubeconfig.clone().unwrap_or_else(|| "in-cluster".into()),
             cri_socket: self.cri_socket.clone(),

@@ -2,7 +2,7 @@
 //! cluster, so it needs no hub.
 //!
 //! It lists the versions of the propagated objects, and writes one only after it has changed. Agents may not list
-//! Secrets, so the version of each is read from a dry run. Watches would answer sooner, but a confined agent would need
+//! Secrets or claims, so the version of each is read from a dry run. Watches would answer sooner, but a confined agent would need
 //! one for each kind and namespace. Services, budgets and slices are compared by their own modules, with [`covers`].
 
 use std::cmp::Reverse;
@@ -100,7 +100,7 @@ impl Listing {
     async fn read(shared: &Shared, it: &Expected<'_>) -> Result<Self, NotCreated> {
         let api = shared.api_of(it.spec, &it.carried.object).await?;
         let mut listing = Self { api, is_complete: false, versions: BTreeMap::new() };
-        if it.carried.object.is_secret() {
+        if it.carried.object.is_secret() || it.carried.object.is_claim() {
             return Ok(listing);
         }
         match call(listing.api.list_metadata(&ListParams::default().labels(CARRIED).match_any())).await {
@@ -157,7 +157,8 @@ impl Check {
         let before = earlier.compared.get(&key);
         if before != Some(&version) {
             let restored = shared.restore(&listing.api, spec, &it.carried, &it.owner).await?;
-            if restored == Restored::Foreign && before.is_some_and(Option::is_some) {
+            // A claim without our label may be the replacement of a deleted one.
+            if restored == Restored::Foreign && before.is_some_and(Option::is_some) && !object.is_claim() {
                 self.compared.insert(key, before.cloned().flatten());
                 let cause = format!("it has lost its label {CARRIED}; delete it to have it restored");
                 return Err(failure(object, CallError::Refused(403, cause)));

@@ -4,7 +4,8 @@
 //! A ConfigMap or Secret that the pod names gets its digest into its name, so the copies of two versions each keep
 //! their content. All other objects keep their names, and have the content of the newest revision that owns them.
 //!
-//! An object that holds data has no owner, so only a person can delete it.
+//! An object that holds data has no owner, so only a person can delete it. A deleted claim is not created again while
+//! its application is here, because a database would start on an empty volume and look healthy.
 
 use std::collections::BTreeMap;
 
@@ -73,6 +74,8 @@ pub(super) enum Found {
 enum Origin {
     Carried,
     OfTheCluster,
+    /// None: it is a claim that somebody has deleted.
+    Deleted,
 }
 
 /// The result of comparing an object with its content.
@@ -97,6 +100,13 @@ pub(super) fn failure(object: &ObjectName, error: CallError) -> NotCreated {
         CallError::Inconclusive(message) if message.contains(UNTYPED) => rejected(message),
         error @ CallError::Inconclusive(_) => error.into(),
     }
+}
+
+fn deleted_claim(claim: &ObjectName) -> NotCreated {
+    NotCreated::Rejected(Rejection::NoObject(format!(
+        "{claim} was deleted in its cluster. Create it there again, with `volumeName` if its volume was retained. \
+         To start with an empty volume, delete and reapply the application"
+    )))
 }
 
 /// Returns `true` for a ConfigMap or Secret that pods use under a name with its digest.
@@ -198,20 +208,29 @@ impl Shared {
         self.provide_objects(workload).await
     }
 
-    /// Writes the claims that travel with `workload`. They must exist before its volumes can be found.
+    /// Creates the missing claims of `workload`, which must exist before its volumes can be found. They also precede
+    /// its revision, so a claim that a revision lists has existed.
     pub(super) async fn provide_claims(&self, workload: &Workload) -> Result<(), NotCreated> {
-        let mut claims = workload.spec.carried();
-        claims.retain(|carried| carried.object.is_claim());
-        self.provide(workload, claims).await.map(drop)
+        let spec = &workload.spec;
+        for carried in spec.carried().iter().filter(|it| it.object.is_claim()) {
+            let (claim, failed) = (&carried.object, |error| failure(&carried.object, error));
+            self.namespace_uid(spec.namespace.as_str()).await.map_err(failed)?;
+            let api = self.api_of(spec, claim).await?;
+            if !matches!(self.probe(&api, &claim.name).await.map_err(failed)?, Found::Absent(_)) {
+                continue;
+            }
+            let content = self.content_of(spec, carried).await?;
+            let origin = self.put(&api, &content, spec, &revisions::absent_owner()).await.map_err(failed)?;
+            if origin == Origin::Deleted && pods::claims_of(workload).contains(&claim.name) {
+                return Err(deleted_claim(claim));
+            }
+        }
+        Ok(())
     }
 
     /// Writes the objects that travel with `workload`, as far as they are missing or outdated. Idempotent.
     pub(super) async fn provide_objects(&self, workload: &Workload) -> Result<Provided, NotCreated> {
-        self.provide(workload, workload.spec.carried()).await
-    }
-
-    async fn provide(&self, workload: &Workload, carried: Vec<Carried>) -> Result<Provided, NotCreated> {
-        let spec = &workload.spec;
+        let (spec, carried) = (&workload.spec, workload.spec.carried());
         let mut provided = Provided::default();
         let Some(first) = carried.first() else { return Ok(provided) };
         self.namespace_uid(spec.namespace.as_str()).await.map_err(|error| failure(&first.object, error))?;
@@ -287,8 +306,10 @@ impl Shared {
                 {
                     return Ok(Restored::Nothing);
                 }
-                self.put(api, &content, spec, owner).await.map_err(failed)?;
-                return Ok(Restored::Created);
+                return match self.put(api, &content, spec, owner).await.map_err(failed)? {
+                    Origin::Deleted => Err(deleted_claim(object)),
+                    Origin::Carried | Origin::OfTheCluster => Ok(Restored::Created),
+                };
             }
         };
         if live.metadata.deletion_timestamp.is_some() {
@@ -493,6 +514,11 @@ impl Shared {
         let found = match self.probe(api, name).await? {
             Found::Foreign => return Ok(Origin::OfTheCluster),
             Found::Absent(_) => {
+                if let Some(claim) = ObjectName::of(content).filter(ObjectName::is_claim)
+                    && self.has_provided(spec, &claim).await?
+                {
+                    return Ok(Origin::Deleted);
+                }
                 ObjectMeta { resource_version: Some(CREATE_ONLY.to_owned()), ..ObjectMeta::default() }
             }
             Found::Ours(found) if found.metadata.deletion_timestamp.is_some() => {

@@ -12,6 +12,7 @@ use codeco_fabric::clock::boot_now;
 use codeco_protocol::api::items;
 use codeco_protocol::ids::ServiceName;
 use codeco_protocol::in_place::InPlaceVersion;
+use codeco_protocol::objects::ObjectName;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::WorkloadSpec;
 use k8s_openapi::api::apps::v1::ControllerRevision;
@@ -147,6 +148,25 @@ impl Shared {
         Ok(names.any(|name| name.app == spec.app.as_str() && name.update > spec.in_place_version()))
     }
 
+    /// Returns `true` if a node has prepared `object` for a pod of the application.
+    pub(super) async fn has_provided(
+        &self,
+        spec: &WorkloadSpec,
+        object: &ObjectName,
+    ) -> Result<bool, CallError> {
+        let all = call(self.revisions(spec.namespace.as_str()).list(&ListParams::default().labels(CARRIED)))
+            .await?;
+        let is_of_pod = |it: &ControllerRevision| {
+            RevisionName::parse(&it.name_any()).is_some_and(|name| name.update.is_none())
+        };
+        let object = object.to_string();
+        Ok(all
+            .iter()
+            .filter(|it| belongs_to(it, spec) && is_of_pod(it))
+            .flat_map(objects_of)
+            .any(|it| it == object))
+    }
+
     /// Lists the revisions of all namespaces.
     pub(super) async fn all_revisions(&self) -> Result<Vec<ControllerRevision>, CallError> {
         let all = Api::<ControllerRevision>::all(self.client.clone());
@@ -219,6 +239,11 @@ impl Sweep {
     }
 }
 
+/// Returns the objects that a revision was created for, as `KIND/NAME`.
+fn objects_of(revision: &ControllerRevision) -> impl Iterator<Item = &str> {
+    revision.data.iter().flat_map(|data| items(&data.0, "objects")).filter_map(|(_, name)| name.as_str())
+}
+
 fn belongs_to(revision: &ControllerRevision, spec: &WorkloadSpec) -> bool {
     revision.metadata.namespace.as_deref() == Some(spec.namespace.as_str())
         && RevisionName::parse(&revision.name_any()).is_some_and(|name| name.app == spec.app.as_str())
@@ -236,8 +261,7 @@ async fn remove_unless_used(shared: &Shared, revision: &ControllerRevision) -> R
     {
         return Ok(Progress::Waiting);
     }
-    let objects = revision.data.iter().flat_map(|data| items(&data.0, "objects"));
-    for claim in objects.filter_map(|(_, name)| name.as_str()?.strip_prefix("PersistentVolumeClaim/")) {
+    for claim in objects_of(revision).filter_map(|name| name.strip_prefix("PersistentVolumeClaim/")) {
         shared.disown_claim(&namespace, claim).await?;
     }
     let preconditions = Some(Preconditions { uid: revision.uid(), resource_version: None });
