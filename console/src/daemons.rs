@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use codeco_fabric::process::{DaemonOptions, run_daemon};
+use codeco_hub::backup::BackupCommand;
 use codeco_hub::process::HubOptions;
 use codeco_node_agent::agent::{AgentOptions, Helpers, STATE_DEFAULT};
 use codeco_node_agent::guard::{self, GuardOptions};
@@ -82,6 +83,13 @@ impl HubCommand {
         })
         .map_err(|e| failed(codes::HUB_FAILED, e, "nothing runs; correct the cause and start the hub again"))
     }
+}
+
+pub(crate) fn back_up_or_restore(command: &BackupCommand, session: &mut Session<'_>) -> Result<(), Failure> {
+    let done = command
+        .run()
+        .map_err(|error| Failure::new(ExitClass::Error, codes::BACKUP_FAILED, error.to_string()))?;
+    Ok(writeln!(session.stderr, "{done}")?)
 }
 
 impl AgentCommand {

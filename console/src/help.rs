@@ -37,7 +37,19 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "Install and run",
-        &["setup", "install", "join", "uninstall", "hub", "agent", "scheduler", "completion", "manual"],
+        &[
+            "setup",
+            "install",
+            "join",
+            "uninstall",
+            "backup",
+            "restore",
+            "hub",
+            "agent",
+            "scheduler",
+            "completion",
+            "manual",
+        ],
     ),
     ("Try and test", &["dev", "fault", "simulate"]),
 ];

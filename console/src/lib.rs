@@ -83,6 +83,8 @@ enum Command {
     /// Set up a Linux machine as a hub or a node, with its systemd unit.
     #[command(subcommand)]
     Setup(setup::SetupCommand),
+    #[command(flatten)]
+    Backup(codeco_hub::backup::BackupCommand),
     /// Install a hub or agents on a Kubernetes cluster, without Helm.
     #[command(subcommand)]
     Install(install::InstallCommand),
@@ -264,6 +266,7 @@ fn dispatch(command: Command, session: &mut Session<'_>) -> Result<(), Failure> 
         Command::Agent(command) => command.run(session),
         Command::Scheduler(command) => command.run(session),
         Command::Setup(command) => command.run(session),
+        Command::Backup(command) => daemons::back_up_or_restore(&command, session),
         Command::Install(command) => command.run(session),
         Command::Join(command) => command.run(session),
         Command::Uninstall(command) => command.run(session),

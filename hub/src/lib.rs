@@ -3,6 +3,7 @@
 
 pub use codeco_api::{self as api, fleet};
 
+pub mod backup;
 pub mod kubernetes;
 pub mod learner;
 pub mod ocm;

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use codeco_fabric::process::{DaemonOptions, parse_arguments, run_daemon};
 
+use crate::backup::BackupCommand;
 use crate::process::{HubOptions, read_access, read_authority, run};
 
 /// Run a CODECO hub.
@@ -15,12 +16,17 @@ struct Program {
     options: HubOptions,
     #[command(flatten)]
     daemon: DaemonOptions,
+    #[command(subcommand)]
+    backup: Option<BackupCommand>,
 }
 
 /// Runs the hub with the arguments of this process.
 pub fn main() -> ExitCode {
-    let Program { options, daemon } =
+    let Program { options, daemon, backup } =
         parse_arguments(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    if let Some(command) = backup {
+        return exit_with(command.run().map(|done| eprintln!("{done}")).map_err(|error| error.to_string()));
+    }
     // `layered` holds the options merged from flags, environment and file; resolving them gives the
     // configuration.
     let loaded = options.layered().and_then(|layered| Ok((layered.resolve()?, layered)));
@@ -44,6 +50,10 @@ pub fn main() -> ExitCode {
         }
         Err(error) => Err(error.to_string()),
     };
+    exit_with(result)
+}
+
+fn exit_with(result: Result<(), String>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -168,12 +168,24 @@ impl WorkloadSpec {
     }
 }
 
+fn mounts_of<'a>(pod: &'a Value, name: &'a Value) -> impl Iterator<Item = &'a Value> {
+    let containers = items(pod, "containers").chain(items(pod, "initContainers"));
+    let mounts = containers
+        .flat_map(|(_, container)| items(container, "volumeMounts").chain(items(container, "volumeDevices")));
+    mounts.map(|(_, mount)| mount).filter(move |mount| mount["name"] == *name)
+}
+
 /// Returns `true` if some container may write to the volume `name`.
 fn is_written(pod: &Value, name: &Value) -> bool {
-    let containers = items(pod, "containers").chain(items(pod, "initContainers"));
-    let mut uses = containers
-        .flat_map(|(_, container)| items(container, "volumeMounts").chain(items(container, "volumeDevices")));
-    uses.any(|(_, mount)| mount["name"] == *name && mount["readOnly"] != true)
+    mounts_of(pod, name).any(|mount| mount["readOnly"] != true)
+}
+
+/// Returns `true` if a volume's source, or each of its mounts, is marked as read-only.
+pub(crate) fn is_read_only(pod: &Value, volume: &Value) -> bool {
+    let mut sources = volume.as_object().into_iter().flat_map(serde_json::Map::values);
+    let name = &volume["name"];
+    sources.any(|source| source["readOnly"] == true)
+        || (mounts_of(pod, name).next().is_some() && !is_written(pod, name))
 }
 
 /// Returns the first claim to which a container of `pod` may write.

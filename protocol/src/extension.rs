@@ -130,6 +130,8 @@ pub mod numbers {
         IN_PLACE_DIGEST = 283;
         /// Field of the fact `Dialable`: [`crate::gossip::AdvertisedAddress`].
         ADVERTISED_ADDRESS = 300;
+        /// Field of the fact about a member: [`crate::gossip::MemberDetails`].
+        MEMBER_DETAILS = 301;
 
         // 1000 to 1999: specifications and journal records.
 
@@ -159,6 +161,8 @@ pub mod numbers {
         SERVICE_CATALOG = 1087;
         /// Field of a specification in a lead's journal: no `fence` copy of an earlier version is left.
         UNFENCED = 1090;
+        /// Field of a specification in a leader's journal and in a Commit: [`crate::lease_free::LeaseFreeCopy`].
+        LEASE_FREE_COPY = 1091;
         /// Field of a specification at its home: the overrides of its containers.
         CONTAINER_OVERRIDES = 1100;
         /// Field of a specification at its home: the overrides of its number of replicas.

@@ -87,6 +87,9 @@ pub struct ImageNeeds {
     /// True if the node is only asked for its [`ImageStock`], and is to begin no pull.
     #[prost(bool, tag = "7")]
     pub is_stock_question: bool,
+    /// True if no copy waits for the images: they are for a failover, and the node may decline to save disk space.
+    #[prost(bool, tag = "8")]
+    pub is_spare: bool,
 }
 
 /// The images of a copy as a node has them.
@@ -122,6 +125,7 @@ impl WorkloadSpec {
             namespace: self.namespace.to_string(),
             app: self.app.to_string(),
             is_stock_question: false,
+            is_spare: false,
             generation: self.generation,
             images: items(&pod, "initContainers").chain(items(&pod, "containers")).map(image_of).collect(),
             secrets: items(&pod, "imagePullSecrets").map(secret_of).collect(),
@@ -250,6 +254,13 @@ impl FetchImages {
     #[must_use]
     pub fn stock_question(replica: &ReplicaId, spec: &WorkloadSpec) -> Self {
         let needs = ImageNeeds { is_stock_question: true, ..spec.image_needs() };
+        Self { subject: Some(Subject::of(replica)), needs: Some(needs) }
+    }
+
+    /// Asks a node to keep the images of `spec` for a failover.
+    #[must_use]
+    pub fn spare(replica: &ReplicaId, spec: &WorkloadSpec) -> Self {
+        let needs = ImageNeeds { is_spare: true, ..spec.image_needs() };
         Self { subject: Some(Subject::of(replica)), needs: Some(needs) }
     }
 

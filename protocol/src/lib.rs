@@ -30,6 +30,7 @@ pub mod images;
 pub mod in_place;
 pub mod job;
 pub mod journal;
+pub mod lease_free;
 pub mod messages;
 pub mod node_ports;
 pub mod objects;

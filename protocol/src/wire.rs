@@ -52,6 +52,8 @@ pub mod kinds {
     pub const SIGNED_DOCUMENT: u16 = 11;
     /// A list of extensions (inside another value).
     pub const EXTENSIONS: u16 = 12;
+    /// A member's wall clock; follows [`LIFE`].
+    pub const CLOCK: u16 = 13;
 }
 
 /// Bytes that are forwarded without being decoded, such as another member's records. They may contain an

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use codeco_fabric::clock::wall_now;
 use codeco_fabric::mailbox::{ActorReport, ActorState};
-use codeco_fabric::process::{Member, RelayStatus};
+use codeco_fabric::process::{Conditions, Member, RelayStatus};
 use codeco_protocol::api::{CheckUp, CheckView, LinkStatus, TrafficView, Verdict};
 use codeco_protocol::units::{Bytes, Micros, WallTime};
 use codeco_transport::{ReachError, probe_udp};
@@ -128,7 +128,9 @@ pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     }));
     let network = member.components.get::<NetworkCheck>().0.get().map(|check| check());
     checks.extend(OptionFuture::from(network).await);
+    checks.extend(super::offline_failover::check(member).await);
     checks.extend(check_actors(member));
+    checks.extend(Conditions::checks(member));
     checks.extend(own_port);
     checks.extend(check_links(member));
     let relays = RelayStatus::of(member);

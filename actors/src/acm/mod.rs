@@ -45,6 +45,7 @@ mod introspection;
 pub mod managed_clusters;
 pub mod metrics;
 pub mod objects;
+mod offline_failover;
 pub mod orders;
 pub mod parcels;
 mod passing;

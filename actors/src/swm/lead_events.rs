@@ -137,7 +137,7 @@ pub(super) fn record_lead_note(member: &Arc<Member>, cluster: &ClusterName, note
             Warning,
             "AwaitsNode",
             &replica,
-            format!("node {node} may run it as `autonomous`: `fence` waits for that node, or for `codeco node forget {cluster}/{node}`"),
+            format!("node {node} is unreachable and may still run it without a lease; it waits for that node, or for `codeco node forget {cluster}/{node}` if the machine is off for good"),
         ),
         LeadNote::AwaitsData(replica, DataOnNode { volumes, node }) => replica_event(
             Warning,

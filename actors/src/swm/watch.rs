@@ -195,6 +195,14 @@ impl LinksObserver for AgentWatcher {
         self.member.report_superseded("Node", "it takes no more leases, so its `fence` replicas end");
     }
 
+    fn on_disowned(&self) {
+        if let Some(ledger) = self.member.shared_state.router.cores().and_then(|cores| cores.ledger.as_ref())
+        {
+            // The next refusal makes up for a message that is dropped.
+            let _ = ledger.try_send(CoreMessage::Input(LedgerInput::Disowned));
+        }
+    }
+
     fn on_peer_addresses(&self, peers: Vec<SocketAddr>) {
         let Ok(text) = serde_json::to_vec(&peers) else { return };
         // The file only speeds up the next start, so it is worth neither a sync nor a warning.

@@ -19,7 +19,8 @@ use std::time::{Duration, Instant};
 
 use codeco_api::fleet::Filter;
 use codeco_api::{EndpointView, FILE_NAME_HEADER, IF_GENERATION_HEADER, MEMBER_HEADER, PATH_PREFIX};
-use codeco_fabric::http::client::{self, Proxy};
+use codeco_fabric::http::client;
+use codeco_fabric::http::tls::TlsConnector;
 use codeco_protocol::api::{ErrorBody, List, codes};
 use codeco_protocol::compat::sentences::home_api_in;
 use codeco_protocol::ids::{Identity, Role};
@@ -167,14 +168,15 @@ impl Client {
             if !server.starts_with("https://") {
                 return Err(invalid_context(format!("its server is {server:?}, expected https://HOST:PORT")));
             }
-            let config = client::config(call_max, Proxy::Never)
-                .https_only(true)
-                .timeout_connect(Some(CONNECT_MAX))
-                .build();
+            let config = client::config(call_max).https_only(true).timeout_connect(Some(CONNECT_MAX)).build();
             let writes = Arc::default();
             // A connector chain starts at `()`. It opens a TCP connection and then wraps it in TLS.
-            let connector =
-                ().chain(TcpConnector::default()).chain(tls::HubTls(Arc::clone(&tls), Arc::clone(&writes)));
+            let wrap = TlsConnector {
+                config: Arc::clone(&tls),
+                name: Some(tls::no_name()),
+                writes: Arc::clone(&writes),
+            };
+            let connector = ().chain(TcpConnector::default()).chain(wrap);
             let agent = Agent::with_parts(config, connector, DefaultResolver::default());
             let (server, is_learned) = (server.trim_end_matches('/').to_owned(), endpoints.len() >= listed);
             endpoints.push(ApiEndpoint { agent, server, tls, authorization, is_learned, writes });

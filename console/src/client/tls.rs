@@ -1,20 +1,13 @@
-//! TLS connector for the hub. A hub's certificate has no host name, only a SPIFFE id (a URI that names the
-//! member), so ureq's own connector cannot verify it.
+//! TLS settings for the hub. A hub's certificate has no host name, only a SPIFFE id (a URI that names the
+//! member), so the usual verifier cannot verify it.
 
-use std::fmt;
-use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use codeco_transport::identity::{ExpectedPeer, KeyHash, TrustClock, pinned_client_config};
+use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
-use ureq::Error;
-use ureq::unversioned::transport::{
-    Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport, TransportAdapter,
-};
 
 /// Builds a TLS 1.3 configuration that accepts only an `expected` member certified by one of the authorities
 /// in `ca_pem`.
@@ -36,83 +29,4 @@ pub(crate) fn client_config(ca_pem: &str, expected: ExpectedPeer) -> Result<Arc<
 /// Returns the name for any server. The verifier ignores it, and none is sent.
 pub(super) fn no_name() -> ServerName<'static> {
     ServerName::IpAddress(IpAddr::V4(Ipv4Addr::UNSPECIFIED).into())
-}
-
-/// Wraps a connection in TLS. The second field counts writes, which shows whether a request may have been
-/// sent.
-pub(super) struct HubTls(pub(super) Arc<ClientConfig>, pub(super) Arc<AtomicUsize>);
-
-impl<In: Transport> Connector<In> for HubTls {
-    type Out = HubTransport;
-
-    fn connect(
-        &self,
-        details: &ConnectionDetails<'_>,
-        chained: Option<In>,
-    ) -> Result<Option<HubTransport>, Error> {
-        // `chained` is the TCP connection that the previous connector has opened.
-        let Some(transport) = chained else { return Ok(None) };
-        let mut connection = ClientConnection::new(self.0.clone(), no_name())?;
-        let mut socket = TransportAdapter::new(transport.boxed(), details.current_time.clone());
-        socket.set_timeout(details.timeout);
-        while connection.is_handshaking() {
-            connection.complete_io(&mut socket)?;
-        }
-        let (input, output) = (details.config.input_buffer_size(), details.config.output_buffer_size());
-        let stream = StreamOwned::new(connection, socket);
-        Ok(Some(HubTransport {
-            buffers: LazyBuffers::new(input, output),
-            stream,
-            writes: Arc::clone(&self.1),
-        }))
-    }
-}
-
-impl fmt::Debug for HubTls {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("HubTls")
-    }
-}
-
-/// A TLS connection.
-pub(super) struct HubTransport {
-    buffers: LazyBuffers,
-    writes: Arc<AtomicUsize>,
-    stream: StreamOwned<ClientConnection, TransportAdapter>,
-}
-
-impl Transport for HubTransport {
-    fn buffers(&mut self) -> &mut dyn Buffers {
-        &mut self.buffers
-    }
-
-    fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
-        self.stream.get_mut().set_timeout(timeout);
-        let output = &self.buffers.output()[..amount];
-        self.writes.fetch_add(1, Ordering::Relaxed);
-        self.stream.write_all(output)?;
-        Ok(())
-    }
-
-    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
-        self.stream.get_mut().set_timeout(timeout);
-        let input = self.buffers.input_append_buf();
-        let amount = self.stream.read(input)?;
-        self.buffers.input_appended(amount);
-        Ok(amount > 0)
-    }
-
-    fn is_open(&mut self) -> bool {
-        self.stream.get_mut().get_mut().is_open()
-    }
-
-    fn is_tls(&self) -> bool {
-        true
-    }
-}
-
-impl fmt::Debug for HubTransport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("HubTransport")
-    }
 }

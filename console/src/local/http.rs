@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use codeco_fabric::http::client::{self, Proxy};
+use codeco_fabric::http::client;
 
 const CONNECT_MAX: Duration = Duration::from_millis(500);
 /// Timeout of the wait for the head of an answer.
@@ -17,9 +17,8 @@ const BODY_BYTES_MAX: u64 = 4 << 20;
 /// # Errors
 /// An I/O error, or a response that is not HTTP or too long.
 pub fn get(address: SocketAddr, path: &str) -> io::Result<(u16, String)> {
-    let config = client::config(CALL_MAX, Proxy::Never)
-        .timeout_connect(Some(CONNECT_MAX))
-        .timeout_recv_response(Some(HEAD_MAX));
+    let config =
+        client::config(CALL_MAX).timeout_connect(Some(CONNECT_MAX)).timeout_recv_response(Some(HEAD_MAX));
     let request = config.build().new_agent().get(format!("http://{address}{path}"));
     let mut response = request.header("connection", "close").call().map_err(io::Error::other)?;
     let body =

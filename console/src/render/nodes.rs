@@ -8,7 +8,18 @@ use super::{Cell, Column, Row, Tone};
 
 /// Returns the node's status followed by its notable conditions.
 pub(crate) fn status_labels(node: &NodeView) -> Vec<String> {
-    let flags = ["Cordoned", "Draining", "Full", "CertificateExpired", "CertificateRevoked", "ClockUnknown"];
+    let flags = [
+        "Cordoned",
+        "Draining",
+        "Full",
+        "CertificateExpired",
+        "CertificateRevoked",
+        "ClockUnknown",
+        "ClockSkew",
+        "DiskPressure",
+        "AddressUnavailable",
+        "ComponentFailed",
+    ];
     let is_set =
         |flag: &&str| node.conditions.iter().any(|c| c.kind == **flag && c.status == ConditionStatus::True);
     let mut labels = vec![format!("{:?}", node.status)];

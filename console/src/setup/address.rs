@@ -1,10 +1,11 @@
 //! The address of this machine, and the ports that a member needs at it.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs as _, UdpSocket};
+use std::net::{IpAddr, SocketAddr, TcpListener, ToSocketAddrs as _, UdpSocket};
 
 use codeco_fabric::process::HubAddress;
 use codeco_node_agent::guard::likely_addresses;
+use codeco_transport::{any_address_like, source_towards};
 
 use super::{ask, can_ask, refused};
 use crate::failure::Failure;
@@ -39,15 +40,10 @@ pub(super) fn of_machine(session: &mut Session<'_>) -> Result<IpAddr, Failure> {
     answer.parse().map_err(|_| refused(format!("{answer:?} is no IP address"), NAME_IT))
 }
 
-/// Returns the address from which this machine reaches a hub.
-pub(super) fn towards(hub: &HubAddress) -> Result<IpAddr, Failure> {
-    let source = |target: SocketAddr| {
-        let any = if target.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-        let socket = UdpSocket::bind(SocketAddr::new(any, 0))?;
-        // This only looks up the route. No packet is sent.
-        socket.connect(target)?;
-        Ok(socket.local_addr()?.ip())
-    };
+/// Returns the address that stands for all of this machine's, in the family with which it reaches a hub. A node that
+/// listens there keeps working when DHCP gives it another address.
+pub(super) fn wildcard_for(hub: &HubAddress) -> Result<IpAddr, Failure> {
+    let source = |target| source_towards(target).map(any_address_like);
     let found: io::Result<IpAddr> = hub.to_string().to_socket_addrs().and_then(|targets| {
         targets.map(source).reduce(Result::or).unwrap_or_else(|| Err(io::ErrorKind::NotFound.into()))
     });

@@ -59,7 +59,8 @@ impl HubArgs {
 
         registries.carry_out(session)?;
         file.write(session)?;
-        Unit::Hub.start(file.is_changed() || !registries.is_empty(), session)?;
+        let has_new_proxy = Unit::Hub.pass_proxy_on(session)?;
+        Unit::Hub.start(file.is_changed() || has_new_proxy || !registries.is_empty(), session)?;
         Unit::Hub.await_ready(
             config.http,
             Duration::from_secs(self.machine.timeout),

@@ -42,7 +42,8 @@ pub(crate) enum SetupCommand {
 /// Options that hub and node share.
 #[derive(Debug, Args)]
 struct MachineArgs {
-    /// Address of this machine, at which the others reach it [default: the one that its routes suggest].
+    /// Address of this machine, at which the others reach it [default: for a hub, the one that its routes suggest;
+    /// for a node, all that it has].
     #[arg(long, env = "CODECO_ADDRESS", value_name = "IP")]
     address: Option<std::net::IpAddr>,
     /// Name of this machine in the fleet [default: the host's name].

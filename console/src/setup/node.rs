@@ -112,6 +112,19 @@ fn keys_of(address: IpAddr) -> Table {
     Table::from_iter([at("listen", PORT), at("api", API_PORT)])
 }
 
+/// Returns the keys in which a new node differs from the agent's defaults, which existing nodes keep.
+fn keys_of_new_node(address: IpAddr) -> Table {
+    let mut keys = keys_of(address);
+    // With these timings, the same as the chart's, a restart of the agent stops and moves no replica.
+    keys.extend(toml::toml! {
+        lease-ms = 30_000
+        failover-ms = 5_000
+        restart-grace-ms = 30_000
+        seccomp-default = true
+    });
+    keys
+}
+
 /// A node's set-up that has passed its checks.
 pub(super) struct NodePlan {
     file: ConfigFile,
@@ -132,7 +145,7 @@ impl NodePlan {
         Unit::Agent.check()?;
         let file = ConfigFile::plan(Path::new(FILE), given, machine.overwrite, |given| {
             let hub = wishes.hubs.first().ok_or_else(|| refused("a new node needs --hub", INVITE))?;
-            let mut found = keys_of(machine.address.map_or_else(|| address::towards(hub), Ok)?);
+            let mut found = keys_of_new_node(machine.address.map_or_else(|| address::wildcard_for(hub), Ok)?);
             if !given.contains_key("runtime") {
                 found.insert("runtime".to_owned(), runtime::choose(given, session)?.value());
             }
@@ -171,6 +184,7 @@ impl NodePlan {
     /// Starts the agent, and waits until it is ready. It joins with `token`.
     pub(super) fn carry_out(&self, token: Option<&str>, session: &mut Session<'_>) -> Result<(), Failure> {
         self.registries.carry_out(session)?;
+        let has_new_proxy = Unit::Agent.pass_proxy_on(session)?;
         self.file.write(session)?;
         let token_file = Path::new(TOKEN_FOLDER).join(TOKEN_FILE);
         let unwritable = |error: io::Error| failed(format!("{}: {error}", token_file.display()));
@@ -181,7 +195,7 @@ impl NodePlan {
         }
         let while_silent = if token.is_some() { "it joins, through the hub's UDP port" } else { "it starts" };
         let outcome = Unit::Agent
-            .start(self.file.is_changed() || token.is_some(), session)
+            .start(self.file.is_changed() || has_new_proxy || token.is_some(), session)
             .and_then(|()| Unit::Agent.await_ready(self.config.http, self.time_max, while_silent, session));
         match fs::remove_file(&token_file) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(unwritable(error)),
@@ -196,6 +210,7 @@ impl NodePlan {
             return outcome.and(Err(failed("the agent is ready, but its state folder has no certificate")));
         };
         outcome?;
+        runtime::try_out(&self.config, session)?;
         let AgentConfig { name, listen, runtime, .. } = &self.config;
         let runtime = format!("{runtime:?}").to_lowercase();
         Ok(writeln!(

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use codeco_protocol::text;
-use toml::{Table, Value};
+use toml::Value;
+use toml_edit::{DocumentMut, Item, TableLike};
 
 use super::unit::restart_containerd;
 use super::{failed, refused};
@@ -15,6 +16,8 @@ use crate::session::Session;
 
 const CONTAINERD_FOLDER: &str = "/etc/containerd";
 const CRI_PLUGIN: &str = "io.containerd.grpc.v1.cri";
+/// The plugin that has the registries from version 3 of the file on.
+const IMAGES_PLUGIN: &str = "io.containerd.cri.v1.images";
 /// The authorities of all registries, for the hub.
 const HUB_AUTHORITIES: &str = "/etc/codeco/registry-ca.pem";
 const FILE_LEN_MAX: usize = 1 << 20;
@@ -142,36 +145,48 @@ impl RegistryPlan {
         Ok(())
     }
 
-    /// Returns the folder in which containerd looks for registries. containerd 1 has none until its file names one.
+    /// Returns the folder in which containerd looks for registries, and has its file name exactly that one. Up to 2.1
+    /// there is no default. From 2.2 on it is a list, which pulls take for one path (containerd's issue 12808).
     fn hosts_folder(&mut self, folder: &Path) -> Result<PathBuf, Failure> {
-        let (path, usual) = (folder.join("config.toml"), folder.join("certs.d"));
+        let (path, usual) = (folder.join("config.toml"), folder.join("certs.d").display().to_string());
         let by_hand = |why: &str| {
-            let remedy =
-                format!("set `config_path = {:?}` for CRI's registries in it", usual.display().to_string());
+            let remedy = format!("set `config_path = {usual:?}` for CRI's registries in it");
             refused(format!("{} {why}", path.display()), &remedy)
         };
         let old =
             Some(read(&path)?).filter(|old| !old.is_empty()).unwrap_or_else(|| "version = 2\n".to_owned());
-        let table = old.parse::<Table>().map_err(|_| by_hand("is no TOML"))?;
-        let registry = [CRI_PLUGIN, "io.containerd.cri.v1.images"]
-            .into_iter()
-            .find_map(|plugin| table.get("plugins")?.get(plugin)?.get("registry"));
-        let named = registry.and_then(|registry| registry.get("config_path")?.as_str()?.split(':').next());
-        match (named.filter(|named| !named.is_empty()), table.get("version").and_then(Value::as_integer)) {
-            (Some(named), _) => Ok(named.into()),
-            (None, Some(3..)) => Ok(usual),
-            (None, Some(2)) if registry.is_none() => {
-                let value = Value::from(usual.display().to_string());
-                let new = format!("{old}\n[plugins.\"{CRI_PLUGIN}\".registry]\n  config_path = {value}\n");
-                new.parse::<Table>().map_err(|_| by_hand("cannot be extended"))?;
-                self.files.push((path, new));
-                self.restarts_containerd = true;
-                Ok(usual)
-            }
-            (None, _) => {
-                Err(by_hand("names no folder for registries, and has settings that may conflict with one"))
-            }
+        let mut file = old.parse::<DocumentMut>().map_err(|_| by_hand("is no TOML"))?;
+        let plugin = match file.get("version").and_then(Item::as_integer) {
+            Some(2) => CRI_PLUGIN,
+            Some(3..) => IMAGES_PLUGIN,
+            _ => "cri",
+        };
+        let mut registry: &mut dyn TableLike = file.as_table_mut();
+        for key in ["plugins", plugin, "registry"] {
+            let mut implicit = toml_edit::Table::new();
+            implicit.set_implicit(true);
+            let inner = registry.entry(key).or_insert(implicit.into()).as_table_like_mut();
+            registry = inner.ok_or_else(|| by_hand("cannot be extended"))?;
         }
+        let named = registry.get("config_path").and_then(Item::as_str).unwrap_or_default();
+        if !named.is_empty() && !named.contains(':') {
+            return Ok(named.into());
+        }
+        if !named.is_empty() && named != format!("{usual}:/etc/docker/certs.d") {
+            return Err(by_hand("names several folders for registries"));
+        }
+        // containerd does not start with one of these beside a folder.
+        let is_set =
+            |key: &str| registry.get(key).and_then(Item::as_table_like).is_some_and(|it| !it.is_empty());
+        if is_set("mirrors") || is_set("configs") {
+            return Err(by_hand(
+                "names no folder for registries, and has settings that may conflict with one",
+            ));
+        }
+        registry.insert("config_path", toml_edit::value(&usual));
+        self.files.push((path, file.to_string()));
+        self.restarts_containerd = true;
+        Ok(usual.into())
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -180,7 +195,7 @@ impl RegistryPlan {
 
     pub(super) fn carry_out(&self, session: &mut Session<'_>) -> Result<(), Failure> {
         for (path, content) in &self.files {
-            let outcome = if path.exists() { "is extended" } else { "is written" };
+            let outcome = if path.exists() { "is updated" } else { "is written" };
             super::config_file::replace(path, content)
                 .map_err(|error| failed(format!("{}: {error}", path.display())))?;
             writeln!(session.stderr, "{} {outcome}", path.display())?;
@@ -217,9 +232,32 @@ mod tests {
         assert_eq!(hosts, "server = \"http://box:5000\"\n[host]\n");
         assert!(args.plan_in(folder.path()).unwrap().is_empty());
 
-        fs::write(&config, format!("{debian}[plugins.\"{CRI_PLUGIN}\".registry.mirrors]\n")).unwrap();
+        fs::write(&config, format!("{debian}[plugins.\"{CRI_PLUGIN}\".registry.mirrors.a]\n")).unwrap();
         assert!(args.plan_in(folder.path()).unwrap_err().to_text().contains("config_path"));
         assert!(parse_host("../box").is_err());
+    }
+
+    #[test]
+    fn default_files_of_containerd_2_get_exactly_one_folder() {
+        let folder = tempfile::tempdir().unwrap();
+        let (config, usual) = (folder.path().join("config.toml"), folder.path().join("certs.d"));
+        let args = RegistryArgs { plain_registry: vec!["box:5000".to_owned()], registry_ca: Vec::new() };
+        let plan_with = |value: &str| {
+            let text = format!(
+                "# mine\nversion = 3\n[plugins.'{IMAGES_PLUGIN}'.registry]\nconfig_path = '{value}'\n"
+            );
+            fs::write(&config, text).unwrap();
+            args.plan_in(folder.path())
+        };
+
+        for default in [String::new(), format!("{}:/etc/docker/certs.d", usual.display())] {
+            let (path, text) = plan_with(&default).unwrap().files.remove(0);
+            let file: toml::Table = text.parse().unwrap();
+            assert_eq!(file["plugins"][IMAGES_PLUGIN]["registry"]["config_path"].as_str(), usual.to_str());
+            assert!(path == config && text.starts_with("# mine"), "{text}");
+        }
+        assert!(plan_with("/one:/other").unwrap_err().to_text().contains("several folders"));
+        assert!(!plan_with("/one").unwrap().restarts_containerd);
     }
 
     #[test]

@@ -1,8 +1,11 @@
 //! The systemd units of hub and agent.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
+
+use codeco_transport::identity::write_private;
 
 use super::{failed, refused};
 use crate::failure::{ExitClass, Failure};
@@ -13,6 +16,7 @@ const LOOK_PAUSE: Duration = Duration::from_millis(250);
 const REMINDER: Duration = Duration::from_secs(10);
 /// Number of the log's last lines that a failure shows.
 const LOG_LINES: &str = "8";
+const PROXY_VARIABLES: [&str; 4] = ["http_proxy", "https_proxy", "all_proxy", "no_proxy"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Unit {
@@ -56,6 +60,31 @@ impl Unit {
 
     pub(super) fn is_active(self) -> bool {
         output_of("systemctl", &["is-active", "--quiet", self.name()]).is_ok()
+    }
+
+    /// Gives the unit the proxy variables of this process, unless it has some. Returns `true` if it is given any.
+    pub(super) fn pass_proxy_on(self, session: &mut Session<'_>) -> Result<bool, Failure> {
+        let path =
+            PathBuf::from(format!("/etc/codeco/{}-proxy.env", self.name().trim_start_matches("codeco-")));
+        let names = PROXY_VARIABLES.into_iter().flat_map(|name| [name.to_owned(), name.to_uppercase()]);
+        let line = |name: String| {
+            // Within double quotes, systemd gives only these two characters a meaning (systemd.exec(5)).
+            let value = std::env::var(&name).ok()?.replace('\\', "\\\\").replace('"', "\\\"");
+            Some(format!("{name}=\"{value}\"\n"))
+        };
+        let text: String = names.filter_map(line).collect();
+        if text.is_empty() || path.exists() {
+            return Ok(false);
+        }
+        // A proxy's URL may hold a password.
+        std::fs::create_dir_all("/etc/codeco")?;
+        write_private(&path, text.as_bytes()).map_err(|error| failed(error.to_string()))?;
+        writeln!(session.stderr, "{} is written, with this shell's proxy variables", path.display())?;
+        if self == Self::Agent {
+            let advice = "to pull images through the proxy, `systemctl edit containerd` and add to [Service]";
+            writeln!(session.stderr, "  {advice}: EnvironmentFile={}", path.display())?;
+        }
+        Ok(true)
     }
 
     /// Has the unit run, now and after each boot. One that runs is restarted only for news in its files.

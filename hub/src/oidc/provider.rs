@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use codeco_fabric::http::client::{self, Proxy};
+use codeco_fabric::http::{client, trust};
 use codeco_protocol::api::is_private_url;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -43,14 +43,13 @@ impl Provider {
             Some(pem) => CertificateDer::pem_slice_iter(pem.as_bytes())
                 .collect::<Result<_, _>>()
                 .map_err(|error| format!("signIn.ca: {error}"))?,
-            None => rustls_native_certs::load_native_certs().certs,
+            None => trust::system_roots().to_vec(),
         };
         if roots.is_empty() && issuer.starts_with("https://") {
             return Err(format!("no authority is known for {issuer}: set signIn.ca in the fleet's rules"));
         }
-        // A proxy would make a call to this machine's own address public.
-        let proxy = if issuer.starts_with("https://") { Proxy::FromEnvironment } else { Proxy::Never };
-        let agent = client::config(CALL_MAX, proxy).tls_config(client::trusting(&roots)).build().new_agent();
+        let agent =
+            client::outgoing(client::config(CALL_MAX), issuer, &roots).map_err(|error| error.to_string())?;
         let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
         let metadata = read(&url, agent.get(&url).call())?;
         if metadata["issuer"] != issuer {

@@ -72,7 +72,7 @@ pub(super) struct HubIdentity {
 }
 
 /// Loads or creates the authority, the hub's identity, and the registrar, which admits members by their join
-/// tokens. The hub's own certificate is reissued at each start.
+/// tokens. The hub's own certificate is reissued at each start, and the saved one only keeps its id.
 pub(super) fn establish(config: &HubConfig, clock: &TrustClock) -> Result<HubIdentity, HubError> {
     let state_error =
         |path: &Path, e: std::io::Error| HubError::State { path: path.into(), detail: e.to_string() };
@@ -99,10 +99,12 @@ pub(super) fn establish(config: &HubConfig, clock: &TrustClock) -> Result<HubIde
         if certificate_path.exists() { Some(Credentials::load(&key_path, &certificate_path)?) } else { None };
     let key = if key_path.exists() { MemberKey::load(&key_path)? } else { new_key(&key_path)? };
     // The hub keeps the id in its saved certificate; at the first start it draws one.
-    let id = saved.map_or_else(MemberId::random, |credentials| credentials.identity().id);
-    let identity = Identity { role: Role::Hub, id };
-    let credentials = issue(config, &ca, &key, &identity, clock)?;
-    credentials.save_certificates(&certificate_path)?;
+    let id = saved.as_ref().map_or_else(MemberId::random, |credentials| credentials.identity().id);
+    let credentials = issue(config, &ca, &key, &Identity { role: Role::Hub, id }, clock)?;
+    match credentials.save_certificates(&certificate_path) {
+        Err(error) if saved.is_some() => tracing::warn!(%error, "the hub's new certificate is not saved"),
+        written => written?,
+    }
     Ok(HubIdentity { registrar, credentials, authority })
 }
 
@@ -133,7 +135,9 @@ pub(super) fn renew_own(
 ) -> Result<Credentials, HubError> {
     let key = MemberKey::load(&config.state.join("member.key"))?;
     let credentials = issue(config, &authority.ca(), &key, identity, clock)?;
-    credentials.save_certificates(&config.state.join("member.pem"))?;
+    if let Err(error) = credentials.save_certificates(&config.state.join("member.pem")) {
+        tracing::warn!(%error, "the hub's new certificate is not saved");
+    }
     Ok(credentials)
 }
 

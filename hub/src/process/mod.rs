@@ -10,6 +10,7 @@ mod options;
 mod tree;
 
 use std::fs::File;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,7 +21,9 @@ use codeco_api::{ApiTokens, ApiTokensError};
 use codeco_fabric::classes::Classes;
 use codeco_fabric::documents::{Document, adopt};
 use codeco_fabric::evidence::NewEvent;
-use codeco_fabric::process::{Member, MemberConfig, MemberError};
+use codeco_fabric::process::{
+    ConditionKind, Conditions, DiskReserve, Member, MemberConfig, MemberError, Port,
+};
 use codeco_fabric::rules::Rules;
 use codeco_protocol::api::EventType;
 use codeco_transport::identity::{
@@ -30,6 +33,7 @@ use codeco_transport::identity::{
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 
+use crate::backup::{self, Folders, swap};
 use authority::Authority;
 pub use identity::{ADMIN_FILE, AdminAccess, read_access, read_authority};
 pub use options::{HubConfig, HubOptions};
@@ -99,9 +103,21 @@ pub fn run(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> BoxFuture<'st
     Box::pin(run_until(config, shutdown))
 }
 
-async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Result<(), HubError> {
+async fn run_until(mut config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Result<(), HubError> {
     config.warnings.iter().for_each(|warning| tracing::warn!("configuration: {warning}"));
     let _lock = lock_state(&config.state)?;
+    swap::complete(&Folders::of(&config)).map_err(|error| HubError::State {
+        path: config.state.clone(),
+        detail: format!("its restore cannot be completed: {error}"),
+    })?;
+    let reserve = DiskReserve::open(&config.state);
+    let mut replaced_addresses = Vec::new();
+    if config.state.join(ADMIN_FILE).exists() {
+        let ports =
+            [(Port::Hub, &mut config.listen), (Port::Api, &mut config.api), (Port::Health, &mut config.http)];
+        replaced_addresses
+            .extend(ports.into_iter().filter_map(|(port, address)| port.make_available(address)));
+    }
     let kubernetes = match &config.kubeconfig {
         Some(from) => Some(crate::kubernetes::connect(from).await?),
         None => None,
@@ -132,6 +148,7 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
     };
     let join = Arc::clone(&authority) as Arc<dyn JoinHandler>;
     let member = Member::start(member_config, &credentials, clock.clone(), Some(join)).await?;
+    Conditions::raise(&member, ConditionKind::AddressUnavailable, &replaced_addresses);
     classes::start(&member, &authority, config.source_classes.as_deref());
     config
         .relay_rate
@@ -156,18 +173,40 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
             .set(Arc::new(move |identity| observer::leads_its_cluster(&member.shared_state, identity)));
     }
     let keys = Keys { authority, slot, clock, clock_file: time, admin_file_version: AtomicU64::new(0) };
-    let parts = tree::HubParts { registrar, keys, tokens, api, http, kubernetes };
+    let parts = tree::HubParts { registrar, keys, tokens, api, http, kubernetes, reserve };
     let (root, health) = tree::build(&config, &member, parts)?;
     let root = member.supervise(root).await.map_err(|e| HubError::Tree(e.to_string()))?;
     publish_api_address(&member, api_address);
     tracing::info!(name = %config.name, address = ?member.shared_state.address(), api = %api_address,
         admin = %admin.display(), "hub runs");
-    shutdown.await;
+    let is_restore = tokio::select! {
+        () = shutdown => false,
+        () = restore_requested(&config.state) => true,
+    };
 
-    tracing::info!("hub stops");
+    tracing::info!(is_restore, "hub stops");
     root.stop().await;
     health.serve_during(member.leave()).await;
+    if is_restore {
+        let detail = format!("start the hub again to complete its restore: {}", restart_process());
+        return Err(HubError::State { path: config.state, detail });
+    }
     Ok(())
+}
+
+async fn restore_requested(state: &Path) {
+    while !swap::is_pending(state) {
+        tokio::time::sleep(backup::POLL_INTERVAL).await;
+    }
+}
+
+/// Replaces this process with a new hub, so that no task of this one writes to the restored state. Returns only if that
+/// fails.
+fn restart_process() -> std::io::Error {
+    match std::env::current_exe() {
+        Ok(program) => std::process::Command::new(program).args(std::env::args_os().skip(1)).exec(),
+        Err(error) => error,
+    }
 }
 
 async fn listen(address: std::net::SocketAddr, purpose: &'static str) -> Result<TcpListener, HubError> {
@@ -175,7 +214,7 @@ async fn listen(address: std::net::SocketAddr, purpose: &'static str) -> Result<
 }
 
 /// Locks the state folder so that only one hub uses it. The lock is released when the process ends.
-fn lock_state(path: &Path) -> Result<File, HubError> {
+pub(crate) fn lock_state(path: &Path) -> Result<File, HubError> {
     let state_error = |detail: String| HubError::State { path: path.to_owned(), detail };
     codeco_fabric::process::make_private(path).map_err(|e| state_error(e.to_string()))?;
     let lock = File::create(path.join("lock")).map_err(|e| state_error(e.to_string()))?;
@@ -214,7 +253,7 @@ impl Keys {
             identity::refresh_access(config, &self.authority.pem())?;
             self.admin_file_version.store(version, Ordering::Relaxed);
         }
-        self.clock_file.persist_if_due().map_err(|e| e.to_string())?;
+        self.clock_file.persist_if_due();
         if let Some(description) = self.authority.step(|| trust_statuses(&member.shared_state))? {
             member.events.record(NewEvent {
                 kind: EventType::Normal,
@@ -231,7 +270,9 @@ impl Keys {
         }
         let current = self.slot.get();
         let is_from_active_ca = current.ca_key_hash() == self.authority.trust().active();
-        if is_from_active_ca && self.clock.now() < current.renew_at() {
+        let now = self.clock.now();
+        if is_from_active_ca && now < current.renew_at() && !TrustClock::is_postdated(current.validity(), now)
+        {
             return Ok(());
         }
         let own = &member.shared_state.own;

@@ -355,7 +355,6 @@ impl HubOptions {
             token: self.prometheus_token_file.clone(),
             basic: self.prometheus_basic_auth_file.clone(),
             headers: self.prometheus_headers_file.clone(),
-            proxy_ca: None,
         };
         let prometheus =
             self.prometheus.as_deref().map(|url| Server::new("prometheus", url, &access)).transpose()?;
@@ -366,11 +365,7 @@ impl HubOptions {
                 self.prometheus_memory_query.as_deref(),
             )
         };
-        let otlp_files = ReceiverFiles {
-            ca: self.otlp_ca.clone(),
-            headers: self.otlp_headers_file.clone(),
-            proxy_ca: None,
-        };
+        let otlp_files = ReceiverFiles { ca: self.otlp_ca.clone(), headers: self.otlp_headers_file.clone() };
         let state = self.state.clone().unwrap_or_else(|| "/var/lib/codeco/hub".into());
         Ok(HubConfig {
             ca: self.ca.clone().unwrap_or_else(|| state.join("ca")),

@@ -19,7 +19,7 @@ use codeco_api::{ApiTokens, Refusals};
 use codeco_fabric::cores::router::Cores;
 use codeco_fabric::peers::{LinksConfig, links_child};
 use codeco_fabric::process::{
-    Cadence, Faults, HealthServer, Hubs, IdentityState, Member, Routine, Samples, TrustUpdater,
+    Cadence, DiskReserve, Faults, HealthServer, Hubs, IdentityState, Member, Routine, Samples, TrustUpdater,
     routine_child, with_external_labels,
 };
 use codeco_fabric::supervision::{ChildSpec, Policy, Strategy, SupervisorSpec};
@@ -45,6 +45,7 @@ pub(super) struct HubParts {
     pub(super) api: TcpListener,
     pub(super) http: TcpListener,
     pub(super) kubernetes: Option<kube::Client>,
+    pub(super) reserve: Option<DiskReserve>,
 }
 
 /// Builds the tree. Call it once: it fills the member's references to actors.
@@ -53,7 +54,7 @@ pub(super) fn build(
     member: &Arc<Member>,
     parts: HubParts,
 ) -> Result<(SupervisorSpec, HealthServer), HubError> {
-    let HubParts { registrar, keys, tokens, api, http, kubernetes } = parts;
+    let HubParts { registrar, keys, tokens, api, http, kubernetes, reserve } = parts;
     member.components.get_or_insert_with(|| config.registries.clone());
     member.components.get_or_insert_with(|| config.node_network);
     let mut acm = Acm::new(member, &tokens);
@@ -108,6 +109,7 @@ pub(super) fn build(
     // Children stop from the last to the first: the API before what serves it, and health after all.
     let mut children =
         vec![health.child(), member.reports.clone(), links, identity_child(config, member, keys)];
+    children.extend(reserve.map(|reserve| reserve.child(member)));
     children.extend(config.traces.as_ref().map(|to| traces::child(member, to, config.fleet.as_deref())));
     children.push(netma::subtree(member, config.membership.period, None, Vec::new()));
     children.extend(pdlc_subtree(config, member, &acm.home));

@@ -18,7 +18,7 @@ use codeco_actors::pdlc::sampler::Sampler;
 use codeco_actors::swm::LedgerRef;
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::cores::shell::CoreMessage;
-use codeco_fabric::http::client::{self, Proxy};
+use codeco_fabric::http::client;
 use codeco_fabric::process::{Cadence, ConfigError, Metric, Routine, catalog, routine_child};
 use codeco_fabric::supervision::{ChildSpec, Policy};
 use codeco_placement::ledger::LedgerInput;
@@ -156,7 +156,7 @@ impl EnergyReader {
             .map(|(runtime, port)| KeplerAddress::Pod(runtime, port));
         if let Some(address) = config.energy.kepler.clone().map(KeplerAddress::Url).or(pod) {
             // Kepler runs on this node, so no proxy is needed.
-            let agent = client::config(KEPLER_DEADLINE, Proxy::Never).http_status_as_error(true).build();
+            let agent = client::config(KEPLER_DEADLINE).http_status_as_error(true).build();
             return Self::Kepler(agent.new_agent(), address);
         }
         let registers = match &config.energy.rapl {

@@ -10,11 +10,12 @@ use codeco_actors::pdlc::usage::usage_metrics;
 use codeco_api::Refusals;
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::monitoring::RemoteWrite;
-use codeco_fabric::process::{Member, Metric, Samples, catalog, with_external_labels};
+use codeco_fabric::process::{
+    ConditionKind, Conditions, Member, Metric, Samples, catalog, with_external_labels,
+};
 use codeco_fabric::supervision::{ChildSpec, Policy};
 use codeco_protocol::gossip::{FULL_LOAD, LoadSeries};
 
-use super::AgentError;
 use super::channels::Carrier;
 use super::energy::Energy;
 use super::options::AgentConfig;
@@ -42,18 +43,18 @@ impl Exporter {
         energy: Arc<Energy>,
         carrier: Arc<Carrier>,
         run_log: Arc<RunLog>,
-    ) -> Result<Self, AgentError> {
+    ) -> Self {
         let cluster = member.shared_state.own.cluster().map_or_default(ToString::to_string);
         let labels = [("cluster".to_owned(), cluster), ("member".to_owned(), member.name.clone())];
         let folder = config.state.join("samples");
         let opened =
             config.remote_write.clone().map(|config| RemoteWrite::open(config, &folder, labels.into()));
-        let unusable = |error: std::io::Error| AgentError::State {
-            path: folder.display().to_string(),
-            detail: error.to_string(),
-        };
-        let remote_write = opened.transpose().map_err(unusable)?;
-        Ok(Self {
+        let remote_write = opened.transpose().unwrap_or_else(|error| {
+            let message = format!("remote write is off, because {} is unusable: {error}", folder.display());
+            Conditions::set(member, ConditionKind::ComponentFailed, Some(message));
+            None
+        });
+        Self {
             member: Arc::clone(member),
             home,
             energy,
@@ -62,7 +63,7 @@ impl Exporter {
             fleet: config.fleet.clone(),
             forwarding_guard: config.logs.journald.is_some().then(|| config.guard_folder()),
             remote_write,
-        })
+        }
     }
 
     /// Returns the actors of remote write, if it is on.

@@ -12,6 +12,7 @@ mod exec;
 mod external_guard;
 mod host_size;
 mod inspector;
+mod lan;
 mod log_pages;
 mod measured;
 mod metrics;
@@ -35,7 +36,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use codeco_fabric::evidence::NewEvent;
-use codeco_fabric::process::{Member, MemberConfig, MemberError};
+use codeco_fabric::process::{
+    ConditionKind, Conditions, DiskReserve, Member, MemberConfig, MemberError, Port,
+};
 use codeco_protocol::api::EventType;
 use codeco_transport::identity::{ClockFile, RenewHandler, TrustClock};
 use futures::future::BoxFuture;
@@ -43,7 +46,7 @@ use futures::future::BoxFuture;
 use crate::runtime::{ConnectError, KubernetesError};
 pub use credentials::{EnrolError, joined_cluster};
 use external_guard::ExternalGuard;
-pub use needs::{fault_of_containers, missing_for_containers};
+pub use needs::{Missing, fault_of_containers, missing_for_containers, try_out_containers};
 pub use options::{AgentConfig, AgentOptions, ClosedSenders, RuntimeKind, STATE_DEFAULT};
 pub use renewal::RenewalError;
 use renewal::Renewals;
@@ -110,6 +113,11 @@ pub enum AgentError {
     /// An external guard has stayed away.
     #[error("the node's guard is gone; the agent ends, and takes no fence replicas from its next start")]
     GuardGone,
+    /// The machine has lost the fixed address that the agent listens on.
+    #[error(
+        "this machine no longer has the address {0}; the agent ends, and listens on all addresses from its next start"
+    )]
+    AddressGone(std::net::IpAddr),
     /// The root supervisor could not be started.
     #[error("the supervision tree was not started: {0}")]
     Tree(String),
@@ -151,7 +159,13 @@ async fn run_until(
         };
     }
     config.warnings.iter().for_each(|warning| tracing::warn!("configuration: {warning}"));
+    if let Some(file) = &config.proxy_ca {
+        codeco_fabric::http::proxy::set_authorities(file);
+    }
     let _lock = lock_state(&config.state)?;
+    let reserve = DiskReserve::open(&config.state);
+    let listens_on_all = config.listen.ip().is_unspecified();
+    let replaced_addresses = replace_unavailable_addresses(&mut config);
     let clock = TrustClock::system_off_by(config.wall_clock_off_by);
     let clock_file = ClockFile::open(&config.state.join("time"), &clock).map_err(RenewalError::from)?;
     let began = clock_file.began();
@@ -178,6 +192,10 @@ async fn run_until(
         renew: Some(Arc::clone(&renewals) as Arc<dyn RenewHandler>),
     };
     let member = Member::start(member_config, &credentials, clock.clone(), None).await?;
+    Conditions::raise(&member, ConditionKind::AddressUnavailable, &replaced_addresses);
+    if listens_on_all && config.runtime != RuntimeKind::Kubernetes {
+        Conditions::note_listening_on_all(&member);
+    }
     let trainer = helpers.trainer.clone();
     let (runtime, events) = RuntimeHandle::connect(&config, helpers, &member.parcels).await?;
     runtime.describe_node(&mut config, &member);
@@ -186,7 +204,8 @@ async fn run_until(
         codeco_actors::acm::doctor::set_guard_check(&member, move || guard.check());
     }
     config.power = config.power.or_else(|| energy::power_from_labels(&config.labels));
-    let tree = tree::build(&config, &cluster, &member, &runtime, events, &renewals, trainer).await?;
+    let mut tree = tree::build(&config, &cluster, &member, &runtime, events, &renewals, trainer).await?;
+    tree.root.children.extend(reserve.map(|reserve| reserve.child(&member)));
     let root = member.supervise(tree.root).await.map_err(|e| AgentError::Tree(e.to_string()))?;
     tracing::info!(name = %config.name, %cluster, address = ?member.shared_state.address(), "agent is running");
     let guard_change = async {
@@ -203,10 +222,15 @@ async fn run_until(
         tracing::info!("this node stops its work");
         tree.workloads.halt().await;
     };
+    // systemd sets this variable, and restarts the agent (systemd.exec(5)).
+    let follows_address = !config.listen.ip().is_unspecified() && std::env::var_os("INVOCATION_ID").is_some();
     let mut outcome = Ok(());
     tokio::select! {
         () = shutdown => {}
         () = work_stopped => {}
+        () = lan::address_replaced(config.listen.ip()), if follows_address => {
+            outcome = Err(AgentError::AddressGone(config.listen.ip()));
+        }
         reason = guard_change => outcome = Err(reason),
         () = tree.leave_requested.notified() => tracing::info!("an operator is stopping this node permanently"),
     }
@@ -233,6 +257,16 @@ async fn run_until(
     };
     tree.health.serve_during(last_steps).await;
     outcome
+}
+
+/// Lets an agent that has joined start wherever it can listen. Returns a message for each address that it replaces.
+fn replace_unavailable_addresses(config: &mut AgentConfig) -> Vec<String> {
+    if !config.state.join(credentials::CERTIFICATE_FILE).exists() {
+        return Vec::new();
+    }
+    let api = config.api.as_mut().map(|api| (Port::Api, api));
+    let ports = [(Port::Agent, &mut config.listen), (Port::Health, &mut config.http)].into_iter().chain(api);
+    ports.filter_map(|(port, address)| port.make_available(address)).collect()
 }
 
 /// Locks the state folder, so that only one agent uses it. The lock is released when the process exits.

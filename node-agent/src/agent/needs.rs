@@ -7,7 +7,8 @@ use std::time::Duration;
 use codeco_protocol::api::{CheckView, Verdict};
 
 use super::AgentConfig;
-use crate::guard::image::missing_on_machine;
+pub use crate::guard::image::Missing;
+use crate::guard::image::{check_machine, missing_on_machine};
 use crate::runtime::check_containerd;
 use crate::runtime::containers::network::Network;
 
@@ -21,16 +22,21 @@ fn network(config: &AgentConfig) -> Network {
 
 /// Describes each part of the runtime `containers` that is not installed.
 #[must_use]
-pub fn missing_for_containers(config: &AgentConfig) -> Vec<String> {
+pub fn missing_for_containers(config: &AgentConfig) -> Vec<Missing> {
     let programs = ["/usr/bin/containerd", "/usr/local/bin/containerd"].map(Path::new);
     let has_containerd = config.images.socket.exists() || programs.iter().any(|program| program.exists());
     let mut missing = missing_on_machine();
-    missing.extend((!has_containerd).then(|| "containerd is not installed".to_owned()));
-    missing.extend(network(config).missing_plugins());
+    if !has_containerd {
+        missing.push(Missing { what: "containerd is not installed".to_owned(), package: Some("containerd") });
+    }
+    if let Some(what) = network(config).missing_plugins() {
+        missing.push(Missing { what, package: Some("containernetworking-plugins") });
+    }
+    missing.extend(Missing::program("iptables"));
     missing
 }
 
-/// Tries out the installed parts, and returns the first check that fails.
+/// Checks the installed parts without changing the machine, and returns the first check that fails.
 pub async fn fault_of_containers(config: &AgentConfig) -> Option<CheckView> {
     let mut containerd = check_containerd(&config.images.socket).await;
     for _ in 1..TRIES_MAX {
@@ -39,5 +45,13 @@ pub async fn fault_of_containers(config: &AgentConfig) -> Option<CheckView> {
             containerd = check_containerd(&config.images.socket).await;
         }
     }
-    [containerd, network(config).check().await].into_iter().find(|check| check.verdict == Verdict::Failed)
+    if containerd.verdict == Verdict::Failed {
+        return Some(containerd);
+    }
+    network(config).check_settings().err().map(|check| *check)
+}
+
+/// Tries limits and forwarding as a container would use them. This adds the agent's firewall rules.
+pub async fn try_out_containers(config: &AgentConfig) -> [CheckView; 2] {
+    [check_machine(), network(config).check().await]
 }

@@ -11,15 +11,14 @@ use std::time::Instant;
 
 use async_trait::async_trait;
 use codeco_fabric::evidence::NewEvent;
-use codeco_fabric::process::{IdentityState, Member, TrustUpdater};
+use codeco_fabric::process::{ConditionKind, Conditions, IdentityState, Member, TrustUpdater};
 use codeco_protocol::api::EventType;
 use codeco_protocol::backoff::{Backoff, Retries};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::units::{Micros, WallTime};
 use codeco_transport::identity::{
-    ClockFile, Credentials, CredentialsError, ExpectedPeer, FileError, KeyError, LocalIssuer,
-    LocalIssuerError, MemberKey, RenewGrant, RenewHandler, RenewRequest, RenewRequester, TlsError, Trust,
-    TrustClock, TrustStoreError,
+    ClockFile, Credentials, CredentialsError, ExpectedPeer, FileError, KeyError, LocalIssuer, MemberKey,
+    RenewGrant, RenewHandler, RenewRequest, RenewRequester, TlsError, Trust, TrustClock, TrustStoreError,
 };
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -56,9 +55,16 @@ pub enum RenewalError {
         /// The underlying error.
         source: TrustStoreError,
     },
-    /// The issuer key, with which this node certifies others, is unusable.
-    #[error("{0}; move it aside: a hub grants another")]
-    Issuer(#[from] LocalIssuerError),
+}
+
+/// Describes the difference from the hub's clock, roughly enough that the text stays the same.
+fn describe_skew(skew_ms: i64) -> String {
+    let amount = match skew_ms.unsigned_abs().saturating_add(30_000) / 60_000 {
+        minutes @ ..120 => format!("{minutes} minutes"),
+        minutes @ ..2_880 => format!("{} hours", minutes / 60),
+        minutes => format!("{} days", minutes / 1_440),
+    };
+    format!("its clock is {amount} {} the hub's", if skew_ms > 0 { "ahead of" } else { "behind" })
 }
 
 /// A member that can be asked for a new certificate.
@@ -112,10 +118,12 @@ impl Renewals {
         let trust_path = config.state.join(TRUST_FILE);
         let trust = Trust::of(&credentials)?;
         trust.load(&trust_path).map_err(|source| RenewalError::Trust { path: trust_path.clone(), source })?;
-        // The floor is the earliest time that the clock may report. The current time cannot be before the
-        // certificate's start of validity.
-        clock.raise_floor(credentials.validity().not_before);
-        let issuer = LocalIssuer::load(&config.state.join(ISSUER_FILE))?.map(Arc::new);
+        clock.note_certificate(credentials.validity());
+        let issuer = LocalIssuer::load(&config.state.join(ISSUER_FILE)).unwrap_or_else(|error| {
+            tracing::warn!(%error, "this node cannot renew certificates until a hub grants it another issuer");
+            None
+        });
+        let issuer = issuer.map(Arc::new);
         let state = State {
             issuer,
             renewals: 0,
@@ -143,7 +151,7 @@ impl Renewals {
         let fresh = match local_grant {
             Some(grant) => {
                 let fresh = grant.credentials(&renewals.key)?;
-                fresh.save_certificates(&renewals.folder.join(CERTIFICATE_FILE))?;
+                renewals.save(&fresh);
                 tracing::info!("the certificate had expired and was renewed by this node's own issuer");
                 fresh
             }
@@ -160,10 +168,37 @@ impl Renewals {
         self.state.lock()
     }
 
+    /// Saves a certificate. After a failure it is still used, and the next start renews the saved one.
+    fn save(&self, credentials: &Credentials) {
+        if let Err(error) = credentials.save_certificates(&self.folder.join(CERTIFICATE_FILE)) {
+            tracing::warn!(%error, "the new certificate is not saved");
+        }
+    }
+
+    /// Returns the time by which certificates are due. A hub's clock goes before this node's.
+    fn renewal_time(&self) -> WallTime {
+        self.clock.witnessed().map_or_else(|| self.clock.now(), |time| time.max(self.clock.passed()))
+    }
+
+    fn is_due(&self, member: &Member) -> bool {
+        let transport = &member.shared_state.transport;
+        let current = transport.credentials();
+        self.renewal_time() >= current.renew_at()
+            || current.ca_key_hash() != self.trust.active()
+            || transport.is_refused_as_expired()
+            || self.clock.witnessed().is_some_and(|time| TrustClock::is_postdated(current.validity(), time))
+    }
+
+    /// Returns the time at which `issuer` dates a certificate. A clock that is ahead must not end the issuer.
+    fn issuing_time(&self, issuer: &LocalIssuer) -> WallTime {
+        let now = self.renewal_time();
+        if now < issuer.issuer().validity().not_after { now } else { self.clock.passed() }
+    }
+
     fn renew_locally(&self) -> Option<RenewGrant> {
         let issuer = self.state().issuer.clone()?;
         let request = self.key.signing_request().ok()?;
-        match issuer.renew(&request, &self.own, self.clock.now(), None) {
+        match issuer.renew(&request, &self.own, self.issuing_time(&issuer), None) {
             Ok(grant) => Some(grant),
             Err(error) => {
                 tracing::warn!(%error, "this node's own issuer did not renew its certificate");
@@ -180,12 +215,11 @@ impl Renewals {
         lead: Option<MemberId>,
         may_hold_issuer: bool,
     ) -> Result<(), String> {
-        self.clock_file.persist_if_due().map_err(|e| e.to_string())?;
+        self.clock_file.persist_if_due();
         self.report_clock_change(member);
+        Conditions::set(member, ConditionKind::ClockSkew, self.clock.skew_ms().map(describe_skew));
         let current = member.shared_state.transport.credentials();
-        let now = self.clock.now();
-        // Renewal is also due as soon as another authority has become the active one.
-        let is_due = now >= current.renew_at() || current.ca_key_hash() != self.trust.active();
+        let (now, is_due) = (self.renewal_time(), self.is_due(member));
         let links = member.shared_state.links();
         let hub = links.values().find(|linked| linked.connection.identity().is_hub());
         let wants_issuer = may_hold_issuer && hub.is_some() && self.wants_issuer(now);
@@ -266,7 +300,13 @@ impl Renewals {
         let install =
             |grant: &RenewGrant, issuer_key: Option<MemberKey>, source: &str| -> Result<(), String> {
                 self.install_grant(member, current, grant, issuer_key, source)?;
-                // A new lead's issuer comes with a certificate too, which is no news.
+                if self.is_due(member) {
+                    // By a wrong clock every certificate is due.
+                    self.back_off();
+                    return Ok(());
+                }
+                self.state().backoff.reset();
+                // A new leader's issuer comes with a certificate too, which is no news.
                 if is_due {
                     let message = format!("has a fresh certificate from {source}");
                     self.record_event(member, EventType::Normal, "CertificateRenewed", message);
@@ -282,7 +322,10 @@ impl Renewals {
                     self.back_off();
                     return Ok(());
                 }
-                Ok(grant) => return install(&grant, issuer_key, "a hub"),
+                Ok(grant) => match install(&grant, issuer_key.take(), "a hub") {
+                    Ok(()) => return Ok(()),
+                    Err(error) => errors.push(error),
+                },
                 Err(error) => errors.push(error.to_string()),
             }
         }
@@ -297,9 +340,10 @@ impl Renewals {
             self.fallback_sources(member, lead).into_iter().map(ask).collect();
         while let Some(answer) = responses.next().await {
             match answer {
-                Ok(grant) => {
-                    return install(&grant, issuer_key, "the issuer of this cluster");
-                }
+                Ok(grant) => match install(&grant, issuer_key.take(), "the issuer of this cluster") {
+                    Ok(()) => return Ok(()),
+                    Err(error) => errors.push(error),
+                },
                 Err(error) => errors.push(error.to_string()),
             }
         }
@@ -390,17 +434,24 @@ impl Renewals {
         self.trust
             .key_of(&chain)
             .map_err(|why| format!("{source_name} answered with an untrusted certificate: {why}"))?;
-        fresh.save_certificates(&self.folder.join(CERTIFICATE_FILE)).map_err(|e| e.to_string())?;
+        if fresh.validity().not_after < self.clock.passed() {
+            return Err(format!(
+                "{source_name} answered with an expired certificate, so its clock is behind"
+            ));
+        }
+        self.save(&fresh);
         if let Some(key) = issuer_key
             && let Some(issuer) = LocalIssuer::granted(key, grant).map_err(|e| e.to_string())?
         {
-            issuer.save(&self.folder.join(ISSUER_FILE)).map_err(|e| e.to_string())?;
+            if let Err(error) = issuer.save(&self.folder.join(ISSUER_FILE)) {
+                tracing::warn!(%error, "the issuer is kept only until the agent stops");
+            }
             let message = "may certify the nodes of its cluster while no hub can be reached".to_owned();
             self.record_event(member, EventType::Normal, "IssuerGranted", message);
             self.state().issuer = Some(Arc::new(issuer));
         }
         let expires = fresh.validity().not_after;
-        self.clock.raise_floor(fresh.validity().not_before);
+        self.clock.note_certificate(fresh.validity());
         member.shared_state.transport.renew(fresh);
         member.update(|fact| fact.certificate_expires = expires);
         let now = self.clock.now();
@@ -409,7 +460,6 @@ impl Renewals {
             state.renewals = state.renewals.saturating_add(1);
             state.renewed_at = Some(now);
             state.failure_reported = false;
-            state.backoff.reset();
         }
         Ok(())
     }
@@ -425,6 +475,11 @@ impl RenewHandler for Renewals {
         if self.trust.is_member_revoked(requester.identity().id) {
             return Err("this member was revoked".to_owned());
         }
-        issuer.renew(&request.signing_request, requester.identity(), self.clock.now(), self.trust.signed())
+        issuer.renew(
+            &request.signing_request,
+            requester.identity(),
+            self.issuing_time(&issuer),
+            self.trust.signed(),
+        )
     }
 }

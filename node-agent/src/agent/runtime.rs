@@ -72,10 +72,9 @@ impl RuntimeHandle {
                     path: folder.display().to_string(),
                     detail: e.to_string(),
                 })?;
-                note_address(&config.state, config.listen.ip()).map_err(|e| AgentError::State {
-                    path: config.state.display().to_string(),
-                    detail: e.to_string(),
-                })?;
+                if let Err(error) = note_address(&config.state, config.listen.ip()) {
+                    tracing::warn!(%error, "replicas may get an earlier address of this node");
+                }
                 if let Err(error) = config.logs.write(&folder) {
                     tracing::warn!(%error, "the guard keeps its earlier settings for logs");
                 }
@@ -147,7 +146,13 @@ impl RuntimeHandle {
                 vec![loop_child("simulation", move || runtime.simulate())]
             }
             Self::Kubernetes(runtime) => runtime.children(),
-            Self::Process(_) => return None,
+            Self::Process(runtime) => {
+                let network = Arc::clone(&runtime.containers()?.network);
+                vec![loop_child("firewall", move || {
+                    let network = Arc::clone(&network);
+                    async move { network.maintain_rules().await }
+                })]
+            }
         };
         Some(subtree("runtime", children))
     }

@@ -116,10 +116,12 @@ pub(super) async fn build(
     let refusals = add_api(&mut acm, config, member, faults.clone()).await?;
 
     let run_log = Arc::clone(&workloads.run_log);
-    let exporter = Exporter::open(config, member, acm.home.clone(), energy, Arc::clone(&carrier), run_log)?;
+    let exporter = Exporter::open(config, member, acm.home.clone(), energy, Arc::clone(&carrier), run_log);
     let health = HealthServer::new(http, member.readiness.clone(), exporter.samples(refusals));
     let links_config = links_config(config, member, &swm);
     let (links, links_ref) = links_child(Arc::clone(&member.shared_state), links_config, Policy::default());
+
+    let lan = kubernetes.is_none().then(|| super::lan::child(config, member, links_ref.clone())).flatten();
 
     super::tunnels::offer(&workloads, &carrier);
     let leave_requested = Arc::new(Notify::new());
@@ -162,6 +164,7 @@ pub(super) async fn build(
     );
     children.extend([mdm, netma, swm.child, pdlc]);
     children.extend(exporter.children());
+    children.extend(lan);
     children.push(acm.into_child());
     Ok(AgentTree {
         root: SupervisorSpec::new("agent", Strategy::OneForOne, children),
@@ -175,8 +178,15 @@ pub(super) async fn build(
 
 fn open_tokens(config: &AgentConfig) -> Result<Arc<ApiTokens>, AgentError> {
     let path = config.state.join(TOKENS_FILE);
-    let opened = ApiTokens::open_cache(&path).map(Arc::new);
-    opened.map_err(|e| AgentError::State { path: path.display().to_string(), detail: e.to_string() })
+    let opened = ApiTokens::open_cache(&path).or_else(|error| {
+        tracing::warn!(%error, "the API accepts no token until a hub has sent them again");
+        // The second try reports what prevents this.
+        let _ = std::fs::remove_file(&path);
+        ApiTokens::open_cache(&path)
+    });
+    opened
+        .map(Arc::new)
+        .map_err(|e| AgentError::State { path: path.display().to_string(), detail: e.to_string() })
 }
 
 /// Binds and adds the API, if it has an address. Returns its counts of refusals.

@@ -29,6 +29,7 @@ use rustix::process::{
 };
 
 use super::failure::FailureSigns;
+use super::groups::limits;
 use super::image::{Bundle, StartFailure};
 use super::init_socket::InitSocket;
 use super::orphans::ChildExits;
@@ -106,6 +107,9 @@ fn serve(clients: Clients) -> io::Result<()> {
     // Change the process name, so that `killall codeco` spares the process that cleans up.
     rustix::thread::set_name(c"replica-init")?;
     set_child_subreaper(Some(getpid()))?;
+    if let Err(error) = limits::raise_open_files() {
+        shim::log_error(format!("its limit of open files cannot be raised: {error}"));
+    }
     // Resume a suspended init when the guard dies, so that it notices the closed socket.
     set_parent_process_death_signal(Some(Signal::CONT))?;
     let mut guard = InitSocket::new(io::stdin().as_fd().try_clone_to_owned()?.into())?;

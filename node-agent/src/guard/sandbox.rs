@@ -30,6 +30,8 @@ pub(crate) struct Sandbox {
     pub(crate) images: BTreeMap<String, UnpackedImage>,
     /// `None` with `hostNetwork`.
     pub(crate) network: Option<CopyNetwork>,
+    /// True if containers without a seccomp profile get `RuntimeDefault`.
+    pub(crate) seccomp_default: bool,
 }
 
 /// An image on this node's disk, with the defaults of its configuration (OCI image spec, config.md).

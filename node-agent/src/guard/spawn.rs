@@ -127,11 +127,11 @@ pub(super) fn spawn(
     let Some((shim, shim_args)) = options.shim_command.split_first() else {
         return Err(SpawnFailure::Permanent("the guard was started without a shim".into()));
     };
-    let needs_lease = workload.spec.partition == PartitionPolicy::Fence;
+    let needs_lease = workload.needs_lease();
     // Only replicas that run at most once have checkpoints: with two concurrent copies, neither checkpoint is
     // the latest.
     let is_main = workload.spec.containers.iter().any(|main| main.name == container.name);
-    let checkpoint = (needs_lease && is_main).then(|| {
+    let checkpoint = (workload.spec.partition == PartitionPolicy::Fence && is_main).then(|| {
         checkpoint_files::file(&options.state_folder, &workload.replica, workload.token, &container.name)
     });
     let launch = Launch {

@@ -22,11 +22,15 @@ use std::path::{Path, PathBuf};
 
 use codeco_protocol::journal::{self as format, HEADER_LEN, JournalError, header};
 use codeco_protocol::wire::WireMessage;
+use rustix::fs::{FallocateFlags, fallocate};
 
 /// Largest journal that is opened, in bytes.
 pub const JOURNAL_LEN_MAX: u64 = 1 << 30;
 /// A journal is compacted once it is this long and most of its records are obsolete.
 const COMPACT_FROM: u64 = 1 << 20;
+
+/// Space that is allocated beyond the end of a journal, so that it can still grow when others have filled the disk.
+const HEADROOM: u64 = 256 << 10;
 
 /// File mode of a journal: specifications in it may hold passwords.
 const MODE: u32 = 0o600;
@@ -37,6 +41,7 @@ pub struct Journal<R> {
     path: PathBuf,
     file: File,
     len: u64,
+    allocated_len: u64,
     // Length of the file after the last compaction.
     compacted_len: u64,
     // True after a failed append, which may have left part of a batch in the file.
@@ -123,13 +128,25 @@ impl<R: WireMessage> Journal<R> {
     }
 
     fn from_file(path: &Path, file: File, len: u64) -> Self {
-        Self {
+        let mut journal = Self {
             path: path.to_owned(),
             file,
             len,
+            allocated_len: 0,
             compacted_len: HEADER_LEN as u64,
             broken: false,
             records: PhantomData,
+        };
+        journal.keep_headroom();
+        journal
+    }
+
+    /// Renews the headroom once half of it is used. A failure is retried with the next record.
+    fn keep_headroom(&mut self) {
+        if self.allocated_len < self.len + HEADROOM / 2
+            && fallocate(&self.file, FallocateFlags::KEEP_SIZE, self.len, HEADROOM).is_ok()
+        {
+            self.allocated_len = self.len + HEADROOM;
         }
     }
 
@@ -151,6 +168,7 @@ impl<R: WireMessage> Journal<R> {
         self.file.sync_data().map_err(|source| self.io_error("sync", source))?;
         self.broken = false;
         self.len += batch.len() as u64;
+        self.keep_headroom();
         Ok(())
     }
 
@@ -189,6 +207,8 @@ impl<R: WireMessage> Journal<R> {
         (self.file, self.broken) = (file, was_broken);
         self.len = bytes.len() as u64;
         self.compacted_len = self.len;
+        self.allocated_len = 0;
+        self.keep_headroom();
         Ok(())
     }
 

@@ -147,7 +147,7 @@ pub(super) fn valid_certificate(
     shared: &Shared,
 ) -> Result<PeerCertificate, (RefusalReason, String)> {
     let certificate = peer_certificate(connection, shared)?;
-    if certificate.chain.validity.not_after < shared.clock.now() {
+    if certificate.chain.validity.not_after < shared.clock.passed() {
         let id = &certificate.chain.id.identity;
         let detail = format!("the certificate of {id} has expired: it may only get a fresh one");
         return Err((RefusalReason::CertificateExpired, detail));
@@ -161,10 +161,11 @@ async fn serve_member(
     shared: &Shared,
     deliver: &mpsc::Sender<PeerConnection>,
 ) -> Result<(), (RefusalReason, String)> {
+    let peer = valid_certificate(connection, shared)?.chain.id.identity;
+    let negotiated = hello::answer(connection, shared).await.map_err(|e| (e.reason(), e.to_string()))?;
+    shared.compare_clocks(&peer, connection, &negotiated);
+    // The peer's clock may just have confirmed that its certificate has expired.
     let certificate = valid_certificate(connection, shared)?;
-    let deadline = shared.limits.handshake_deadline;
-    let negotiated = hello::answer(connection, shared.life, deadline).await;
-    let negotiated = negotiated.map_err(|e| (e.reason(), e.to_string()))?;
     // `false`: this side did not dial.
     let peer = PeerConnection::new(connection.clone(), certificate, negotiated, false, shared)
         .ok_or_else(|| (RefusalReason::HandshakeFailed, "TLS exports no keys".to_owned()))?;

@@ -58,7 +58,8 @@ pub struct Limits {
     pub batches_packets: bool,
     /// Maximum connections waiting for [`accept`](super::Transport::accept). Default: 64.
     pub accept_queue_max: usize,
-    /// Maximum wait for the last packets in [`close_all`](super::Transport::close_all). Default: 2 s.
+    /// Maximum wait for the last packets in [`close_all`](super::Transport::close_all). Default: 300 ms, because an
+    /// unreachable peer uses all of it, while the lease of a restarting agent runs out.
     pub close_deadline: Duration,
 }
 
@@ -80,7 +81,7 @@ impl Default for Limits {
             datagram_send_bytes: 32 << 10,
             batches_packets: true,
             accept_queue_max: 64,
-            close_deadline: Duration::from_secs(2),
+            close_deadline: Duration::from_millis(300),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aws_lc_rs::hmac;
@@ -19,8 +19,9 @@ use super::accept;
 use super::close::CloseReason;
 use super::config::{Limits, TransportConfig};
 use super::connection::{PeerCertificate, PeerConnection};
-use super::hello;
+use super::hello::{self, Negotiated};
 use super::impair::{ImpairError, Impairment, Impairments, Peers};
+use super::lan::{Beacon, is_own_address};
 use super::pulse::Pulses;
 use super::refusal::{Meter, RefusalReason, TransportStats};
 use super::relay::Relaying;
@@ -29,12 +30,15 @@ use super::socket::{CidGenerator, FilteredSocket, fill_random};
 use super::trunk::{self, Acceptor, Path, Switch, Trunk};
 use crate::identity::{
     ALPN_MEMBER, ALPN_RENEW, Credentials, CredentialsSlot, ExpectedPeer, JoinHandler, RenewGrant,
-    RenewHandler, RenewRequest, TlsError, Trust, TrustClock, member_client_config, member_server_config,
+    RenewHandler, RenewRequest, TlsError, Trust, TrustClock, Witness, member_client_config,
+    member_server_config,
 };
 
 /// Receive buffer of the socket. The usual 208 KiB hold fewer packets than a hub gets in one burst of replies.
 /// Linux caps it at `net.core.rmem_max` without an error, and takes memory only for queued packets (socket(7)).
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
+/// Maximum number of beacons that wait. Their senders repeat those that are dropped.
+const BEACONS_MAX: usize = 8;
 /// Placeholder for the server name that TLS requires. Never sent or checked.
 pub(super) const SERVER_NAME: &str = "codeco";
 
@@ -154,12 +158,27 @@ pub(super) struct Shared {
     pub(super) handshakes: Arc<Semaphore>,
     /// One permit per join under way.
     pub(super) joins: Arc<Semaphore>,
+    /// True once a peer has refused the current certificate as expired.
+    is_refused_as_expired: AtomicBool,
+}
+
+impl Shared {
+    /// Tells the clock the time of a peer. Nodes of one site often have the same wrong time, so they do not count for
+    /// each other.
+    pub(super) fn compare_clocks(&self, peer: &Identity, connection: &quinn::Connection, hello: &Negotiated) {
+        let Some(wall) = hello.wall.filter(|_| peer.is_hub() != self.slot.get().identity().is_hub()) else {
+            return;
+        };
+        let is_local = is_own_address(connection.remote_address().ip());
+        self.clock.compare(wall, if is_local { Witness::SameMachine } else { Witness::OtherMachine });
+    }
 }
 
 struct Inner {
     endpoint: Endpoint,
     shared: Arc<Shared>,
     accepted: Mutex<mpsc::Receiver<PeerConnection>>,
+    beacons: Mutex<mpsc::Receiver<Beacon>>,
     accept_task: AbortHandle,
 }
 
@@ -203,17 +222,21 @@ impl Transport {
         let relaying = Relaying::new(own_id, u128::from_le_bytes(relay_key), listen.is_ipv6());
         let pulses = Arc::new(Pulses::default());
         let switch = Switch::new(Arc::clone(&impairments), relaying.clone());
+        let (beacon_sender, beacons) = mpsc::channel(BEACONS_MAX);
         let filter = |socket, cid_generator| {
             switch.set_socket(&socket);
-            let socket: Arc<dyn AsyncUdpSocket> = Arc::new(FilteredSocket::new(
-                socket,
-                cid_generator,
-                meter.clone(),
-                Arc::clone(&impairments),
-                relaying.clone(),
-                Arc::clone(&pulses),
-                Arc::clone(&switch),
-            ));
+            let socket: Arc<dyn AsyncUdpSocket> = Arc::new(
+                FilteredSocket::new(
+                    socket,
+                    cid_generator,
+                    meter.clone(),
+                    Arc::clone(&impairments),
+                    relaying.clone(),
+                    Arc::clone(&pulses),
+                    Arc::clone(&switch),
+                )
+                .with_beacons(beacon_sender),
+            );
             pulses.set_socket(&socket);
             socket
         };
@@ -240,9 +263,16 @@ impl Transport {
             trunks: Acceptor::new(),
             handshakes,
             joins,
+            is_refused_as_expired: AtomicBool::new(false),
         });
         let accept_task = tokio::spawn(accept::run(endpoint.clone(), shared.clone(), deliver)).abort_handle();
-        let inner = Inner { endpoint, shared, accepted: Mutex::new(accepted), accept_task };
+        let inner = Inner {
+            endpoint,
+            shared,
+            accepted: Mutex::new(accepted),
+            beacons: Mutex::new(beacons),
+            accept_task,
+        };
         Ok(Self { inner: Arc::new(inner) })
     }
 
@@ -267,6 +297,9 @@ impl Transport {
             }
             Err(ConnectError::NotTrusted { reason, detail, .. }) => {
                 shared.meter.refuse(addr, *reason, detail.as_str());
+            }
+            Err(ConnectError::Refused { reason: RefusalReason::CertificateExpired, .. }) => {
+                shared.is_refused_as_expired.store(true, Ordering::Relaxed);
             }
             Err(_) => {}
         }
@@ -331,17 +364,16 @@ impl Transport {
         let shared = &self.inner.shared;
         let local_error = |detail: String| ConnectError::Local { addr, detail };
         let (quic, certificate) = self.handshake(addr, &expected, ALPN_MEMBER).await?;
-        let deadline = shared.limits.handshake_deadline;
         // The hello is the first exchange of a connection. If it fails because the connection was closed,
         // report that reason; otherwise we refuse the peer.
-        let negotiated =
-            hello::initiate(&quic, shared.life, deadline).await.map_err(|e| match quic.close_reason() {
-                Some(closed) => ConnectError::classify(addr, &closed),
-                None => {
-                    quic.close(CloseReason::Refused(e.reason()).code(), e.to_string().as_bytes());
-                    ConnectError::NotTrusted { addr, reason: e.reason(), detail: e.to_string() }
-                }
-            })?;
+        let negotiated = hello::initiate(&quic, shared).await.map_err(|e| match quic.close_reason() {
+            Some(closed) => ConnectError::classify(addr, &closed),
+            None => {
+                quic.close(CloseReason::Refused(e.reason()).code(), e.to_string().as_bytes());
+                ConnectError::NotTrusted { addr, reason: e.reason(), detail: e.to_string() }
+            }
+        })?;
+        shared.compare_clocks(&certificate.chain.id.identity, &quic, &negotiated);
         // `true`: this side dialled.
         PeerConnection::new(quic, certificate, negotiated, true, shared)
             .ok_or_else(|| local_error("TLS exports no keys".to_owned()))
@@ -377,6 +409,18 @@ impl Transport {
             "the trust domain must not change"
         );
         self.inner.shared.slot.set(credentials);
+        self.inner.shared.is_refused_as_expired.store(false, Ordering::Relaxed);
+    }
+
+    /// Returns `true` if a peer has refused the current certificate as expired. A slow clock does not show that.
+    #[must_use]
+    pub fn is_refused_as_expired(&self) -> bool {
+        self.inner.shared.is_refused_as_expired.load(Ordering::Relaxed)
+    }
+
+    /// Waits for the next beacon on this machine's network. Cancel safe.
+    pub async fn next_beacon(&self) -> Option<Beacon> {
+        self.inner.beacons.lock().await.recv().await
     }
 
     /// The credentials in use.

@@ -1,13 +1,15 @@
 //! The hello, a connection's first exchange. It proves that both sides were accepted, negotiates the protocol
-//! version, and identifies each member's current life.
+//! version, identifies each member's current life, and compares their clocks.
 
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
+use codeco_protocol::units::WallTime;
 use codeco_protocol::wire;
 use codeco_protocol::wire::{WireError, WireMessage, kinds};
 use quinn::{Connection, ConnectionError};
 
+use super::endpoint::Shared;
 use super::refusal::RefusalReason;
 use super::stream::StreamKind;
 use crate::frames::{read_frame, write_frame};
@@ -60,6 +62,18 @@ impl WireMessage for LifeAnnouncement {
     codeco_protocol::codec!();
 }
 
+/// Follows [`LifeAnnouncement`]: the sender's wall clock. Release 0.3.0 neither sends nor reads it.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+struct ClockAnnouncement {
+    wall: WallTime,
+}
+
+impl WireMessage for ClockAnnouncement {
+    const KIND: u16 = kinds::CLOCK;
+    const MAX_LEN: usize = 16;
+    codeco_protocol::codec!();
+}
+
 /// The outcome of the hello.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Negotiated {
@@ -67,6 +81,8 @@ pub(super) struct Negotiated {
     pub(super) protocol: u16,
     /// Start of the peer's life.
     pub(super) life: u64,
+    /// The peer's wall clock.
+    pub(super) wall: Option<WallTime>,
 }
 
 /// Error from the hello exchange.
@@ -111,36 +127,27 @@ pub fn hello(frame: &[u8]) -> bool {
     wire::decode::<Hello>(frame).is_ok()
         || wire::decode::<Welcome>(frame).is_ok()
         || wire::decode::<LifeAnnouncement>(frame).is_ok()
+        || wire::decode::<ClockAnnouncement>(frame).is_ok()
 }
 
-/// Sends the hello and waits for the answer, which proves that the peer accepted us. `life` is our own.
-pub(super) async fn initiate(
-    connection: &Connection,
-    life: u64,
-    deadline: Duration,
-) -> Result<Negotiated, HelloError> {
+/// Sends the hello and waits for the answer, which proves that the peer accepted us.
+pub(super) async fn initiate(connection: &Connection, shared: &Shared) -> Result<Negotiated, HelloError> {
+    let deadline = shared.limits.handshake_deadline;
     let (mut send, mut receive) = connection.open_bi().await?;
     write_kind(&mut send, StreamKind::Control).await?;
     let hello = Hello { protocol_min: PROTOCOL_MIN, protocol_max: PROTOCOL_MAX };
     write_frame(&mut send, &hello, deadline).await?;
-    // A peer that refuses our versions stops reading; the read below reports the reason.
-    let _ = write_frame(&mut send, &LifeAnnouncement { began: life }, deadline).await;
-    // An error here means that the peer has reset the stream; the read below reports the details.
-    let _ = send.finish();
+    announce(send, shared).await;
     let Welcome { protocol } = read_frame(&mut receive, deadline).await?;
     if !(PROTOCOL_MIN..=PROTOCOL_MAX).contains(&protocol) {
         return Err(HelloError::NoCommonProtocol { theirs_min: protocol, theirs_max: protocol });
     }
-    let LifeAnnouncement { began } = read_frame(&mut receive, deadline).await?;
-    Ok(Negotiated { protocol, life: began })
+    read_announcements(receive, protocol, deadline).await
 }
 
-/// Waits for a hello and answers it with the newest version both sides speak. `life` is our own.
-pub(super) async fn answer(
-    connection: &Connection,
-    life: u64,
-    deadline: Duration,
-) -> Result<Negotiated, HelloError> {
+/// Waits for a hello and answers it with the newest version both sides speak.
+pub(super) async fn answer(connection: &Connection, shared: &Shared) -> Result<Negotiated, HelloError> {
+    let deadline = shared.limits.handshake_deadline;
     let (mut send, mut receive) = connection.accept_bi().await?;
     if read_kind(&mut receive).await? != Some(StreamKind::Control) {
         return Err(HelloError::NotControl);
@@ -153,10 +160,30 @@ pub(super) async fn answer(
         return Err(HelloError::NoCommonProtocol { theirs_min, theirs_max });
     }
     write_frame(&mut send, &Welcome { protocol }, deadline).await?;
-    write_frame(&mut send, &LifeAnnouncement { began: life }, deadline).await?;
+    announce(send, shared).await;
+    read_announcements(receive, protocol, deadline).await
+}
+
+/// Ends our side of the hello. A peer that refuses us stops reading, and our next read reports its reason.
+async fn announce(mut send: quinn::SendStream, shared: &Shared) {
+    let deadline = shared.limits.handshake_deadline;
+    let _ = write_frame(&mut send, &LifeAnnouncement { began: shared.life }, deadline).await;
+    let _ = write_frame(&mut send, &ClockAnnouncement { wall: shared.clock.wall() }, deadline).await;
     let _ = send.finish();
+}
+
+async fn read_announcements(
+    mut receive: quinn::RecvStream,
+    protocol: u16,
+    deadline: Duration,
+) -> Result<Negotiated, HelloError> {
     let LifeAnnouncement { began } = read_frame(&mut receive, deadline).await?;
-    Ok(Negotiated { protocol, life: began })
+    let wall = match read_frame(&mut receive, deadline).await {
+        Ok(ClockAnnouncement { wall }) => Some(wall),
+        Err(WireError::Ended { .. }) => None,
+        Err(error) => return Err(error.into()),
+    };
+    Ok(Negotiated { protocol, life: began, wall })
 }
 
 /// Writes the byte a stream starts with.

@@ -27,6 +27,7 @@
 //! | `impair` | fault injection for drills and tests |
 //! | `relay` | relaying for members that cannot dial each other |
 //! | `trunk` | connections for the traffic of channels, which outlive their paths |
+//! | `lan` | this machine's addresses, and beacons on its network |
 //! | `reach` | a UDP reachability check |
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -46,6 +47,7 @@ pub mod hostile;
 pub mod identity;
 mod impair;
 mod join;
+mod lan;
 mod pulse;
 mod reach;
 mod refusal;
@@ -64,6 +66,7 @@ pub use frames::{read_frame, write_frame};
 pub use hello::{PROTOCOL_MAX, PROTOCOL_MIN};
 pub use impair::{DELAY_MAX, ImpairError, Impairment, Peers, RULE_LIFE_MAX};
 pub use join::{JoinConfig, JoinError, join_fleet, join_or_found};
+pub use lan::{Beacon, BeaconTag, any_address_like, is_own_address, source_towards};
 pub use quinn::{RecvStream, SendStream};
 pub use reach::{ReachError, probe_udp};
 pub use refusal::{Refusal, RefusalReason, TransportStats};

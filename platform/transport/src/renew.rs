@@ -86,7 +86,7 @@ pub(super) async fn serve(
         return Err((RefusalReason::UnknownStreamKind, detail));
     }
     let request: RenewRequest = read_frame(&mut receive, deadline).await.map_err(bad_wire)?;
-    let expired = certificate.chain.validity.not_after < shared.clock.now();
+    let expired = certificate.chain.validity.not_after < shared.clock.passed();
     let decision = match &shared.renew {
         Some(handler) => handler.renew(RenewRequester { chain: certificate.chain, expired }, request).await,
         None => {

@@ -13,8 +13,10 @@ use std::time::Duration;
 
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, ConnectionId, ConnectionIdGenerator, UdpPoller};
+use tokio::sync::mpsc;
 
 use super::impair::Impairments;
+use super::lan::Beacon;
 use super::pulse::{self, Pulses};
 use super::refusal::{Meter, RefusalReason};
 use super::relay::{self, Convoy, DroppedPacket, HEADER_LEN, Hop, Incoming, RelayDrop, Relaying, Run};
@@ -135,6 +137,7 @@ pub(super) struct FilteredSocket {
     relaying: Relaying,
     pulses: Arc<Pulses>,
     switch: Arc<Switch>,
+    beacons: Option<mpsc::Sender<Beacon>>,
 }
 
 impl FilteredSocket {
@@ -147,7 +150,11 @@ impl FilteredSocket {
         pulses: Arc<Pulses>,
         switch: Arc<Switch>,
     ) -> Self {
-        Self { inner, cid_generator, meter, impairments, relaying, pulses, switch }
+        Self { inner, cid_generator, meter, impairments, relaying, pulses, switch, beacons: None }
+    }
+
+    pub(super) fn with_beacons(self, beacons: mpsc::Sender<Beacon>) -> Self {
+        Self { beacons: Some(beacons), ..self }
     }
 
     /// Filters one receive entry, which may hold several datagrams of one sender coalesced by the kernel. The
@@ -200,6 +207,12 @@ impl FilteredSocket {
             if datagram.first() == Some(&pulse::MARKER) {
                 if !self.pulses.receive(datagram) {
                     self.meter.record_garbage(meta.addr);
+                }
+                continue;
+            }
+            if let Some(beacon) = Beacon::read(datagram, meta) {
+                if let Some(beacons) = &self.beacons {
+                    let _ = beacons.try_send(beacon);
                 }
                 continue;
             }

@@ -78,6 +78,9 @@ codes! {
     APP_NOT_TAKEN_OVER = "app-not-taken-over", exit 1: "The application's home is alive, or the member asked cannot become its home";
         aftermath: "nothing was changed";
         remedy: "use its current home; once that is gone, ask a hub to take over".
+    BACKUP_FAILED = "backup-failed", exit 1: "`codeco backup` or `codeco restore` has failed";
+        aftermath: "the hub's state is unchanged, unless the message says that a backup is waiting";
+        remedy: "correct the cause named, and repeat the command on the hub's machine".
     BODY_TIMEOUT = "body-timeout", exit 7: "The body of a request did not arrive in time";
         aftermath: "nothing was changed";
         remedy: "try again; on a slow link, apply fewer documents at once".

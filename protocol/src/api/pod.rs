@@ -75,7 +75,11 @@ impl PodSpec {
     /// Returns `true` if a volume holds state that two copies must not write at the same time.
     #[must_use]
     pub fn has_state(&self) -> bool {
-        self.volumes.iter().any(is_stateful_volume)
+        let mut persistent = self.volumes.iter().filter(|volume| is_stateful_volume(volume)).peekable();
+        persistent.peek().is_some() && {
+            let pod = serde_json::to_value(self).unwrap_or_default();
+            persistent.any(|volume| !crate::data::is_read_only(&pod, volume))
+        }
     }
 
     /// Returns the default partition policy: `fence` if the pod has state.

@@ -4,6 +4,7 @@
 
 mod addresses;
 mod delta;
+mod details;
 mod drains;
 mod energy;
 mod facts;
@@ -16,6 +17,7 @@ mod models;
 
 pub use addresses::{AdvertisedAddress, NODE_ADDRESSES_MAX, NodeAddresses, Prefix};
 pub use delta::{Delta, DirectDelta, MapVersion, Seal, SealedDelta};
+pub use details::{MemberCondition, MemberDetails};
 pub use drains::{DRAINS_MAX, DrainOrder, Drains};
 pub use energy::{
     APPS_METERED_MAX, AccountsFact, AppEnergy, EnergyFact, EnergySource, SERVICES_ACCOUNTED_MAX,

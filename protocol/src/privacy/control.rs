@@ -23,6 +23,7 @@ const fn topic_of_extension(number: u16) -> Option<Topic> {
         | n::CARBON_READING
         | n::NODE_ADDRESSES
         | n::ADVERTISED_ADDRESS
+        | n::MEMBER_DETAILS
         | n::PRIVACY => Topic::Members,
         n::NODE_SOURCES | n::NEEDED_SOURCES | n::WITHOUT_SOURCE | n::SERVED_SOURCE => Topic::Sources,
         n::DRAINS | n::CLASSES_VERSION => Topic::Orders,

@@ -60,8 +60,12 @@ impl Process {
     }
 
     /// Returns `true` if the copy has the `fence` partition policy.
-    pub(crate) fn needs_lease(&self) -> bool {
+    pub(crate) fn is_fence(&self) -> bool {
         self.workload.spec.partition == PartitionPolicy::Fence
+    }
+
+    pub(crate) fn needs_lease(&self) -> bool {
+        self.workload.needs_lease()
     }
 }
 
@@ -107,7 +111,7 @@ impl Runtime {
     /// ran leaves one for its successor: the text of its own token.
     pub(crate) fn stopped(&mut self, replica: &ReplicaId, token: Token) -> Option<Reference> {
         let key = (replica.clone(), token);
-        if self.processes.remove(&key).is_some_and(|process| process.runs() && process.needs_lease()) {
+        if self.processes.remove(&key).is_some_and(|process| process.runs() && process.is_fence()) {
             self.checkpoints.extend(
                 Reference::read(token.to_string().as_bytes())
                     .ok()

@@ -140,7 +140,7 @@ impl BadVersion {
         let Workload { replica, spec, .. } = &stopped.workload;
         let Some((app, service)) = self.target(scene) else { return Ok(()) };
         let further = Place { spot: Spot::Index(u32::MAX), ..scene.place_of(host, &stopped.workload) };
-        let can_overlap = !stopped.needs_lease()
+        let can_overlap = !stopped.is_fence()
             && !has_moved(scene, &stopped.workload)
             && !["containerPort", "tcpSocket"].iter().any(|port| spec.pod_spec_json.contains(port))
             && spec.needs().is_empty()

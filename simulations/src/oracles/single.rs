@@ -78,7 +78,7 @@ impl Single {
             }
             Observation::HomeRecord { record: HomeRecord::HandedBack { replica, mandate }, .. } => {
                 for (host, process) in
-                    history.processes(scene, replica).filter(|(_, it)| it.runs() && it.needs_lease())
+                    history.processes(scene, replica).filter(|(_, it)| it.runs() && it.is_fence())
                 {
                     let copy = &process.workload;
                     let is_back =
@@ -141,7 +141,7 @@ impl Single {
         let place = scene.place_of(host, copy);
         let mut processes: Vec<_> = replicas.iter().flat_map(|it| history.processes(scene, it)).collect();
         if copy.spec.each().is_some() {
-            processes.extend(scene.copies_at(&place).filter(|(_, process)| process.needs_lease()));
+            processes.extend(scene.copies_at(&place).filter(|(_, process)| process.is_fence()));
         }
         let running =
             processes.into_iter().filter(|(_, it)| it.runs()).map(|(host, it)| (host, &it.workload));

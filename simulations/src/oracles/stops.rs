@@ -71,7 +71,7 @@ fn check_order(
     let mandate = scene.mandate_on(leader, replica);
     let placed = mandate.and_then(|it| it.stage.placement());
     // A leader goes back to an older copy if it has lost the newer one's node, or waited its lease out.
-    let may_go_back = process.needs_lease() || history.is_given_up(host, copy);
+    let may_go_back = process.is_fence() || history.is_given_up(host, copy);
     // A successor that must move on serves meanwhile, without being the leader's placement.
     let is_successor = |it: &Process| {
         let later = it.workload.token;

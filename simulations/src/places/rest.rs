@@ -432,7 +432,7 @@ impl<S: Scene> Judged<'_, S> {
         let can_run = |host| scene.can_run(host, app, service, place);
         // A `fence` copy must stop first, and so must one with an exclusive source, and a server that becomes a job.
         let must_stop_first = |process: &Process| {
-            process.needs_lease()
+            process.is_fence()
                 || process.workload.spec.bound_sources().iter().any(|source| source.exclusive)
                 || (service.spec.is_job() && !process.workload.spec.is_job())
         };

@@ -5,7 +5,7 @@
 //! network that loses, repeats and reorders.
 //!
 //! [`mandate`] checks which party may decide, [`lease`] how long a lease is waited out, and [`contact`] how
-//! long a silent cluster is waited out.
+//! long a silent cluster is waited out. [`lease_free`] checks the copies that no wait ends.
 //!
 //! Each model can also weaken one rule on purpose. The search must then find a violation, which shows that
 //! the rule is needed and that the model can detect its absence.
@@ -18,6 +18,7 @@ mod compact;
 mod contact;
 mod election;
 mod lease;
+mod lease_free;
 mod mandate;
 mod message;
 mod nodes;

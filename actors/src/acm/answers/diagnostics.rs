@@ -118,7 +118,8 @@ impl MemberFleet {
         };
         let (nodes, left_out) = self.other_nodes(filter, &InspectRequest::Doctor).await;
         let requests = nodes.iter().map(|node| self.ask_for_check_up(node));
-        let (mut checks, answers) = tokio::join!(own_checks, join_all(requests));
+        let (mut checks, answers, pins) =
+            tokio::join!(own_checks, join_all(requests), self.vanished_pins(filter));
         checks.extend(left_out.into_iter().map(unasked_clusters_check));
         let mut warnings = Vec::new();
         for answer in answers {
@@ -128,6 +129,7 @@ impl MemberFleet {
             }
         }
         checks.extend(self.stuck_findings(filter).await);
+        checks.extend(pins);
         checks.extend(self.privacy_checks(filter).await);
         DoctorView { now: wall_now(), hubs: self.hub_addresses(), checks, warnings }
     }

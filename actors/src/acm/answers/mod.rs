@@ -120,6 +120,7 @@ mod unknown_places;
 mod unmatched;
 mod usage;
 mod values;
+mod vanished_pins;
 mod versions;
 mod views;
 

@@ -112,6 +112,13 @@ pub(super) fn node_view(shared_state: &SharedState, view: &View, now: BootTime) 
     conditions.extend(facts.and_then(|facts| maintenance_condition(facts, &cluster, member.started)));
     conditions.extend(facts.and_then(|facts| full_condition(facts, member.started)));
     conditions.extend(private_condition(view));
+    conditions.extend(view.details().into_conditions().map(|it| Condition {
+        reason: it.kind.clone(),
+        kind: it.kind,
+        status: ConditionStatus::True,
+        message: format!("{}; {}", it.message, it.next),
+        last_transition_time: WallTime(it.since_ms),
+    }));
     let mut fact_views = crate::mdm::fact_views(view, now);
     if shared_state.is_kept_out_by(view) {
         crate::mdm::hide_measurements(&mut fact_views);

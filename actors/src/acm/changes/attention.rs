@@ -241,7 +241,15 @@ fn nodes(scene: &Scene<'_>) -> Vec<Attention> {
         "have certificates that end within four hours",
         "a node renews its certificate at a hub or at its leader: `codeco doctor` says why it cannot",
     );
-    [down, not_ready, expiring].into_iter().flatten().collect()
+    let impaired = group(
+        AttentionCause::NodesNotReady,
+        |state| state.status == NodeStatus::Ready && state.condition.is_some(),
+        |state, _| format!("runs with a problem: {}", state.condition.as_deref().unwrap_or_default()),
+        "run with a problem, such as a full disk or a wrong clock",
+        "read the node's conditions, which name the remedy",
+    );
+    let impaired = impaired.map(|entry| Attention { since: None, ..entry });
+    [down, not_ready, impaired, expiring].into_iter().flatten().collect()
 }
 
 fn silent_hubs(scene: &Scene<'_>) -> Option<Attention> {

@@ -112,6 +112,9 @@ pub(in crate::acm) struct NodeState {
     /// True while it is not ready because its agent has only just started.
     pub(in crate::acm) is_starting: bool,
     pub(in crate::acm) is_certificate_due: bool,
+    /// The message of the first problem that it runs with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::acm) condition: Option<Arc<str>>,
     pub(in crate::acm) upkeep: Upkeep,
     pub(in crate::acm) upkeep_since: WallTime,
     pub(in crate::acm) full_since: Option<WallTime>,
@@ -127,6 +130,7 @@ impl NodeState {
             is_lead: false,
             is_starting: false,
             is_certificate_due: false,
+            condition: None,
             upkeep: before.map_or(Upkeep::Open, |before| before.upkeep),
             upkeep_since: before.map_or_default(|before| before.upkeep_since),
             full_since: before.and_then(|before| before.full_since),

@@ -77,9 +77,13 @@ async fn mandated_clusters(member: &Member, claim: Claim) -> Option<Vec<ClusterN
 async fn placed_nodes(member: &Member, claim: Claim) -> Option<Vec<MemberId>> {
     let elector = member.shared_state.router.cores()?.elector.clone()?;
     let nodes = ask(&elector, move |elector, _, _| {
-        let mandates = elector.lead().mandates().map(|(_, mandate)| mandate);
-        let placed = mandates.filter(|mandate| mandate.stage.may_run() && claim.is_of(&mandate.spec));
-        let nodes = placed.flat_map(|it| [it.stage.placement().map(|p| p.node), it.fetching_node()]);
+        let lead = elector.lead();
+        let placed =
+            lead.mandates().filter(|(_, mandate)| mandate.stage.may_run() && claim.is_of(&mandate.spec));
+        let nodes = placed.flat_map(|(replica, it)| {
+            let spare = lead.spare_of(replica).map(|(node, _)| node);
+            [it.stage.placement().map(|p| p.node), it.fetching_node(), spare]
+        });
         nodes.flatten().collect::<Vec<_>>()
     });
     nodes.await.ok()

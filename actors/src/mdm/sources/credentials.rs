@@ -3,10 +3,13 @@
 
 use std::io::ErrorKind;
 use std::path::Path;
+use std::sync::Arc;
 
+use codeco_fabric::http::trust::{self, ClientIdentity};
 use codeco_protocol::text;
-use rustls::pki_types::CertificateDer;
+use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 /// Maximum size of a file, in bytes.
 const FILE_BYTES_MAX: usize = 1 << 20;
@@ -19,6 +22,8 @@ pub(super) struct Credentials {
     pub(super) token: Option<String>,
     /// The authorities in `ca.crt`.
     authorities: Vec<CertificateDer<'static>>,
+    /// The client certificate in `tls.crt` and `tls.key`.
+    identity: Option<ClientIdentity>,
 }
 
 impl Credentials {
@@ -41,34 +46,46 @@ impl Credentials {
             (None, None) => None,
         };
         let token = read("token")?;
-        let authorities = match read("ca.crt")? {
-            Some(pem) => {
-                let found = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
-                let found = found.ok().filter(|found| !found.is_empty());
-                found
-                    .ok_or_else(|| format!("{} is no certificate in PEM", folder.join("ca.crt").display()))?
+        let certificates = |file: &str| {
+            let Some(pem) = read(file)? else { return Ok(None) };
+            match CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>() {
+                Ok(found) if !found.is_empty() => Ok(Some(found)),
+                _ => Err(format!("{} is no certificate in PEM", folder.join(file).display())),
             }
-            None => Vec::new(),
         };
-        if login.is_none() && token.is_none() && authorities.is_empty() {
-            return Err(format!("{} has none of the files username, token and ca.crt", folder.display()));
+        let authorities = certificates("ca.crt")?.unwrap_or_default();
+        let identity = match (certificates("tls.crt")?, read("tls.key")?) {
+            (Some(chain), Some(pem)) => {
+                let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| {
+                    format!("{} is no unencrypted key in PEM", folder.join("tls.key").display())
+                })?;
+                Some(ClientIdentity { chain, key })
+            }
+            (None, None) => None,
+            _ => return Err(format!("{} has only one of tls.crt and tls.key", folder.display())),
+        };
+        if login.is_none() && token.is_none() && authorities.is_empty() && identity.is_none() {
+            return Err(format!(
+                "{} has none of the files username, token, ca.crt and tls.crt",
+                folder.display()
+            ));
         }
-        Ok(Self { login, token, authorities })
+        Ok(Self { login, token, authorities, identity })
     }
 
-    /// Returns the authorities to trust: those of the folder, or else the system's.
-    pub(super) fn roots(&self) -> Result<Vec<CertificateDer<'static>>, String> {
-        // Reading the system's takes milliseconds, which a probe would spend in every period.
-        static OF_SYSTEM: std::sync::LazyLock<Vec<CertificateDer<'static>>> =
-            std::sync::LazyLock::new(|| rustls_native_certs::load_native_certs().certs);
-        let roots: &[CertificateDer<'static>] =
-            if self.authorities.is_empty() { &OF_SYSTEM } else { &self.authorities };
+    /// Returns the TLS settings, which trust the folder's authorities, or else the system's.
+    pub(super) fn take_tls(&mut self) -> Result<Arc<ClientConfig>, String> {
+        let mut roots = std::mem::take(&mut self.authorities);
+        if roots.is_empty() {
+            roots = trust::system_roots().to_vec();
+        }
         if roots.is_empty() {
             return Err(
                 "the node knows no authority: put a ca.crt among the class's `credentials`".to_owned()
             );
         }
-        Ok(roots.to_vec())
+        trust::tls_config(roots, self.identity.take())
+            .map_err(|error| format!("tls.key cannot be used with tls.crt: {error}"))
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
-use codeco_fabric::http::client::{self, Proxy};
+use codeco_fabric::http::client;
 use codeco_protocol::api::{ENV_FENCING_TOKEN, ENV_INDEX, ENV_SERVICE};
 use serde::{Deserialize, Serialize};
 
@@ -30,7 +30,7 @@ pub(super) struct Hop {
 
 /// Calls the replica at `HOST:PORT`. Returns it and those behind it.
 pub(super) fn call(address: &str) -> io::Result<Vec<Hop>> {
-    let agent = client::config(CALL_TIMEOUT, Proxy::Never).http_status_as_error(true).build().new_agent();
+    let agent = client::config(CALL_TIMEOUT).http_status_as_error(true).build().new_agent();
     let mut response = agent.get(format!("http://{address}/")).call().map_err(io::Error::other)?;
     let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
     Ok(serde_json::from_slice(&body.map_err(io::Error::other)?)?)

@@ -61,6 +61,12 @@ impl View {
         advertised.address.parse().ok()
     }
 
+    /// Returns the further fields of the member's description.
+    #[must_use]
+    pub fn details(&self) -> gossip::MemberDetails {
+        self.fields(&FactKey::Member).and_then(|fields| fields.get().ok()?).unwrap_or_default()
+    }
+
     /// Returns `true` if the member may rest, and lets its peers rest.
     #[must_use]
     pub fn is_frugal(&self) -> bool {

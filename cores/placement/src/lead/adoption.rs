@@ -54,7 +54,9 @@ impl Lead {
         // it has ended, which is certain if its node was waited out. The mandate may have been handed back to
         // its home. And `may_adopt` may refuse.
         if phase == HeldPhase::Reserved
-            || (phase == HeldPhase::Stopping && self.was_waited_out(node, token))
+            || (phase == HeldPhase::Stopping
+                && self.was_waited_out(node, token)
+                && !copy.spec.is_lease_free(token))
             || self.was_handed_back(&replica, token)
             || !self.may_adopt(node, &replica, token)
         {
@@ -144,12 +146,16 @@ impl Lead {
                 mandate.stage.close();
                 mandate.placed.next_send = now;
             }
-            // A `fence` copy that runs needs no confirmation from the home: see `cold_start`. The end of a job is
+            // A copy that runs under a lease needs no confirmation from the home: see `cold_start`. The end of a job is
             // read from the node's disk, and so does not show that the site was never off.
             let is_from_disk = run == RunPhase::Waiting
                 || (copy.spec.is_job() && matches!(run, RunPhase::Finished | RunPhase::Failed));
-            if !is_from_disk && copy.spec.partition == PartitionPolicy::Fence {
+            if !is_from_disk && copy.spec.needs_lease(token) {
                 self.confirm(now, &replica, out);
+            }
+            // A leader of 0.3.0 may have dropped the record.
+            if copy.spec.is_lease_free(token) {
+                self.record_lease_free(&replica, copy.spec.lease_free(), out);
             }
             // The copy is wanted again, so it is no longer to be closed.
             if self.is_owed(node, &replica, token) {
@@ -252,6 +258,8 @@ impl Lead {
     fn may_adopt(&self, node: NodeId, replica: &ReplicaId, token: Token) -> bool {
         match self.mandates.get(replica) {
             None => true,
+            // No other copy has been placed since.
+            Some(m) if m.is_lease_free(token) => true,
             // A replacement is under way, and the outgoing copy serves until it is ready. Adopting that copy,
             // or an earlier one that may have ended since, would stop the outgoing copy with no true
             // successor.

@@ -40,6 +40,7 @@ impl Lead {
             let took = m.search.reserve_sent_at.map_or(Micros(0), |sent_at| now.since(sent_at));
             self.adapt_reserve_timeout(took);
             self.before_commit(replica, from, out);
+            self.free_from_lease(replica, p, out);
         }
         self.hand_over(replica, token, out);
         let Some(m) = self.mandates.get(replica) else { return };
@@ -77,6 +78,7 @@ impl Lead {
             m.search.idle_since = None;
         }
         m.search.unplaceable_reported = false;
+        m.search.is_node_awaited = false;
         m.holds.on_missing_node = false;
         if !is_recheck {
             m.change.fetch = None;

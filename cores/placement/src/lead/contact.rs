@@ -60,7 +60,9 @@ impl Lead {
     pub(super) fn run_permission(&self, now: BootTime, m: &Mandate) -> RunPermission {
         // An unconfirmed mandate may not run, with one exception: a copy that was started without a lease
         // keeps running, and only its successor waits for confirmation.
-        if m.holds.unconfirmed && (m.placed.fenced || !matches!(m.stage, Stage::Held(_))) {
+        let keeps_running =
+            matches!(m.stage, Stage::Held(copy) if !m.placed.fenced || m.is_lease_free(copy.token));
+        if m.holds.unconfirmed && !keeps_running {
             return RunPermission::Expired;
         }
         let Some(limit) = m.silence_limit() else { return RunPermission::Allowed };

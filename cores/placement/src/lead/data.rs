@@ -109,6 +109,9 @@ impl Mandate {
             let _ = spec.set_data_node(node);
         }
         spec.set_range_state(self.range.as_deref());
+        if let Some(copy) = self.lease_free {
+            let _ = spec.set_lease_free(copy);
+        }
         if self.is_unfenced {
             // Without room for the note, a new lead only waits longer.
             let _ = spec.set_unfenced();
@@ -232,10 +235,14 @@ impl Lead {
             Some(known) if known.is_repeated_by(&mandate) => {
                 known.data.node = mandate.data.node;
                 known.is_unfenced = mandate.is_unfenced;
+                known.lease_free = mandate.lease_free;
                 known.range = mandate.range;
                 return None;
             }
-            Some(known) => known.data.node.clone(),
+            Some(known) => {
+                mandate.lease_free = mandate.lease_free.or(known.lease_free);
+                known.data.node.clone()
+            }
             None => returned.and_then(|returned| returned.data.node),
         };
         mandate.data.node = mandate.data.node.or(earlier_node);

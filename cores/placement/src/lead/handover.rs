@@ -60,6 +60,10 @@ impl Mandate {
     pub(super) fn spec_for(&self, token: Token) -> WorkloadSpec {
         let mut spec = self.spec.clone();
         self.add_sources_to(&mut spec);
+        if let Some(copy) = self.lease_free.filter(|copy| copy.token == token) {
+            // Without room for the mark, the copy only needs a lease.
+            let _ = spec.set_lease_free(copy);
+        }
         if self.placed.resources != self.placed.requested {
             spec.set_promise(Use::of(&self.placed.resources));
         }

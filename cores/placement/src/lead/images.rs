@@ -157,6 +157,8 @@ impl Lead {
             let stock = ImageStock::try_from(stock).unwrap_or(ImageStock::Missing);
             return self.handle_image_stock(now, from, (&replica, state.generation), stock, out);
         }
+        let lack = state.lack.map(|words| words.chars().take(LACK_CHARS_MAX).collect::<String>());
+        self.spare_images.handle_answer(now, from, (&replica, state.generation), lack.clone());
         let is_awaited = |m: &Mandate| {
             m.fetching_node() == Some(from)
                 && m.spec.generation == state.generation
@@ -167,7 +169,6 @@ impl Lead {
         }
         let node = self.name_of(from);
         let Some(m) = self.mandates.get_mut(&replica) else { return };
-        let lack = state.lack.map(|words| words.chars().take(LACK_CHARS_MAX).collect::<String>());
         let answer = lack.clone().map_or(Answer::Has(now), Answer::Lacks);
         m.change.fetch = Some(Box::new(Fetch { node: from, generation: state.generation, answer }));
         if lack.is_none() {

@@ -110,6 +110,7 @@ impl Lead {
             let mut spec = spec.clone();
             spec.take_data_node();
             spec.take_unfenced();
+            spec.take_lease_free();
             spec.take_range_state();
             spec.set_run(known.spec.run());
             debug_assert!(

@@ -41,6 +41,7 @@ mod invariants;
 mod io;
 mod jobs;
 mod learned;
+mod lease_free;
 mod lease_rules;
 mod links;
 mod loads;
@@ -69,6 +70,7 @@ mod rollback;
 mod run_progress;
 mod score_scale;
 mod service_names;
+mod spare_images;
 mod state;
 mod survey;
 mod transfer;
@@ -113,6 +115,7 @@ pub use preempt::Preemption;
 pub use ranges::{AwakeReplica, Range, ScaleHold, Scaled};
 pub use record::{Hold, LeadRecord};
 pub(crate) use replace::is_available;
+pub use spare_images::SpareState;
 use state::HandedBack;
 pub use state::{Mandate, Member, PlacedCopy};
 pub use transfer::{TRANSFERS_MAX, Transfer, TransferError};
@@ -164,6 +167,7 @@ pub struct Lead {
     made_room: preempt::FreedRoom,
     // The nodes that recent bids chose for replicas.
     bid_hints: bid_hints::BidHints,
+    spare_images: spare_images::SpareImages,
     /// Nodes that the brake ignores until they report again: missing for long, or declared gone by an
     /// operator.
     excluded_from_brake: BTreeSet<NodeId>,
@@ -235,6 +239,7 @@ impl Lead {
             awaited_room: BTreeMap::new(),
             made_room: preempt::FreedRoom::default(),
             bid_hints: bid_hints::BidHints::default(),
+            spare_images: spare_images::SpareImages::default(),
             excluded_from_brake: BTreeSet::new(),
             attempts: 0,
             advice: Advice::default(),
@@ -516,6 +521,7 @@ impl Lead {
             self.wake_unmarked();
             out.push(LeadOutput::Note(LeadNote::Ready(self.term)));
         }
+        self.settle_lease_free(out);
         self.suspend_without_contact(now, out);
         self.close_parked(now);
         self.prune_history(out);
@@ -530,6 +536,7 @@ impl Lead {
             self.replace_due_copies(now, out);
             self.use_fallbacks(now, out);
             self.question_pullers(now, out);
+            self.ask_for_spare_images(now, out);
             self.follow_sources(now, out);
             self.advance_transfers(now, out);
             self.expire_weeks(now);
@@ -575,7 +582,9 @@ impl Lead {
         out.push(LeadOutput::Send { to, message });
     }
 
-    fn name_of(&self, node: NodeId) -> NodeName {
+    /// Returns the name of a node.
+    #[must_use]
+    pub fn name_of(&self, node: NodeId) -> NodeName {
         self.members.get(&node).map_or_else(
             // Copies are placed only on members, and a member is never removed while it holds one.
             unknown_node,

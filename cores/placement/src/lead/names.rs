@@ -80,7 +80,8 @@ impl Lead {
     /// from a node's report or has since become `fence`.
     pub(super) fn has_placed_conflict(&self, replica: &ReplicaId, m: &Mandate) -> bool {
         let is_fenced = m.spec.partition == PartitionPolicy::Fence;
-        self.conflicting_mandates(replica, &m.context, is_fenced).any(|rival| rival.current_copy().is_some())
+        self.conflicting_mandates(replica, &m.context, is_fenced)
+            .any(|rival| rival.current_copy().is_some() || rival.unsettled_copy().is_some())
     }
 
     /// Handles a home's word that its application has another home now. One that cannot be read is repeated.

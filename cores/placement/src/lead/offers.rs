@@ -461,9 +461,15 @@ impl Lead {
         m.return_to_outgoing_to_stop();
         if m.stage.close() {
             m.placed.next_send = now;
+            return;
+        }
         // No attempt is open. Hand back only if no unseen copy can be running: on an unreported node, without
         // a lease, or on the original of a clone.
-        } else if self.ready && !m.holds.unleased && now >= m.holds.clone_wait_until {
+        let may_run_unseen = !self.ready || m.holds.unleased || now < m.holds.clone_wait_until;
+        if m.unsettled_copy().is_some() {
+            m.search.next_try = now + self.config.resend;
+        }
+        if !self.awaits_lease_free(replica, out) && !may_run_unseen {
             self.hand_back(replica, None, out);
         }
     }
@@ -477,7 +483,10 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         let Some(m) = self.mandates.get(replica) else { return };
-        debug_assert!(!m.stage.may_run(), "a mandate goes back only when no copy may run");
+        debug_assert!(
+            !m.stage.may_run() && m.unsettled_copy().is_none(),
+            "a mandate goes back only when no copy may run"
+        );
         let (original_epoch, epoch, mandate, home) = (m.epoch, m.home, m.mandate, m.home.owner);
 
         self.record(LeadRecord::HandedBack { replica: replica.clone(), epoch: original_epoch, mandate }, out);

@@ -211,6 +211,11 @@ impl Lead {
             self.cannot_place(now, replica, ranking, usage, failed_filters, out);
             return None;
         };
+        if m.unsettled_copy().is_some() {
+            self.awaits_lease_free(replica, out);
+            self.mandates.get_mut(replica)?.search.next_try = now + RETRY;
+            return None;
+        }
         let member = self.members.get(&node)?;
         let incarnation = member.reported?;
         let promise = sites.iter().find(|site| site.id == node)?.promise_for(&m.spec.resources);

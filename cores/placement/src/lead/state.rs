@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::demands::{PlaceRules, Priority};
 use codeco_protocol::ids::{Incarnation, NodeId, NodeName, ReplicaId};
+use codeco_protocol::lease_free::LeaseFreeCopy;
 use codeco_protocol::messages::{
     AppContext, HeldBrief, LastRejection, NodeFacts, ReplacePolicy, ReportOrder, Rollback, RunPhase,
 };
@@ -114,6 +115,8 @@ pub struct Mandate {
     pub recalled: bool,
     /// True if the records say that no `fence` copy of an earlier version is left: see `failover.rs`.
     pub(super) is_unfenced: bool,
+    /// Its `fence` copy that may run without a lease: see `lease_free.rs`.
+    pub(super) lease_free: Option<LeaseFreeCopy>,
     /// Its part in the range of a scaled service: see `ranges.rs`.
     pub(super) range: Option<Box<RangeState>>,
     /// The checkpoint for its next copy.
@@ -183,6 +186,8 @@ pub(super) struct NodeSearch {
     pub(super) idle_since: Option<BootTime>,
     // True once an event has reported that the replica cannot be placed.
     pub(super) unplaceable_reported: bool,
+    /// True once an event has said that it waits for the node of a lease-free copy.
+    pub(super) is_node_awaited: bool,
     /// The node chosen by a plan (a set of moves for the whole cluster), which may be the current node.
     pub(super) destination: Option<NodeId>,
     /// The node whose restart ended the last copy. The next copy prefers that node, because its files are
@@ -369,6 +374,7 @@ impl Mandate {
     ) -> Self {
         Self {
             is_unfenced: spec.take_unfenced(),
+            lease_free: spec.take_lease_free(),
             range: spec.take_range_state().map(Box::new),
             data: ReplicaData::take_from(&mut spec),
             checkpoint: StoredCheckpoint::from_spec(&spec),

@@ -127,7 +127,7 @@ impl Lead {
             out.push(LeadOutput::Decided(Box::new(decision)));
             out.push(LeadOutput::Note(LeadNote::Unplaceable(replica.clone(), reason.clone())));
         }
-        if inputs.should_hand_back() {
+        if inputs.should_hand_back() && !self.awaits_lease_free(replica, out) {
             self.report_data_left(replica, out);
             self.hand_back(replica, Some(reason.into()), out);
         }

@@ -4,13 +4,14 @@
 //! An agent that does not find its committed copies cannot distinguish a reboot from running on a cloned disk
 //! whose original still runs them. So `fence` copies never restart under their old tokens, and the node
 //! reports them closed only after the lease of the earlier life has expired. The lead then places them again.
+//! A lease-free copy is the exception: its data is on this disk, so it restarts at once, and stops if the node is refused.
 
 use std::collections::BTreeSet;
 
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::units::{BootTime, Micros};
-use codeco_protocol::workload::{PartitionPolicy, Workload};
+use codeco_protocol::workload::Workload;
 
 use super::{Entry, Ledger, LedgerNote, LedgerOutput, LedgerRecord};
 use crate::rules::Rule;
@@ -27,7 +28,7 @@ impl Ledger {
         }
         let running: BTreeSet<_> = running.iter().map(|run| (&run.replica, run.token)).collect();
         for (replica, entry) in self.entries.all_mut() {
-            let is_fenced = entry.spec.as_ref().is_some_and(|spec| spec.partition == PartitionPolicy::Fence);
+            let is_fenced = entry.copy().is_some_and(|(token, _, spec)| spec.needs_lease(token));
             let is_running = entry.slot.held.is_some_and(|(token, _)| running.contains(&(replica, token)));
             // A copy that has finished or left a checkpoint has ended here, so it has not vanished.
             entry.vanished =
@@ -53,6 +54,17 @@ impl Ledger {
         for (replica, entry) in self.entries.all_mut() {
             // A copy that has left a checkpoint meanwhile is closed when the lead acknowledges that.
             if std::mem::take(&mut entry.vanished) && entry.checkpoint.is_none() {
+                stop(replica, entry, out);
+            }
+        }
+    }
+
+    /// Stops the `fence` copies that the end of the lease would not stop.
+    pub(super) fn stop_lease_free(&mut self, out: &mut Vec<LedgerOutput>) {
+        for (replica, entry) in self.entries.all_mut() {
+            if entry.copy().is_some_and(|(token, phase, spec)| {
+                phase == HeldPhase::Committed && spec.is_lease_free(token)
+            }) {
                 stop(replica, entry, out);
             }
         }

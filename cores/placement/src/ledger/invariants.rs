@@ -5,7 +5,6 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::{ControlMessage, HeldPhase};
 use codeco_protocol::token::{Term, Token};
 use codeco_protocol::units::BootTime;
-use codeco_protocol::workload::PartitionPolicy;
 
 use super::{Ledger, LedgerInput, LedgerOutput, LedgerRecord, SLOTS_MAX};
 use crate::rules::slot::Slot;
@@ -110,7 +109,7 @@ impl Ledger {
                 let phase = self.phase(&workload.replica, workload.token);
                 debug_assert_eq!(phase, Some(HeldPhase::Committed), "only a committed copy starts");
                 debug_assert!(
-                    workload.spec.partition != PartitionPolicy::Fence || now < self.lease.until(),
+                    !workload.needs_lease() || now < self.lease.until(),
                     "a fence copy starts only under a valid lease"
                 );
                 debug_assert!(!self.entries[&workload.replica].vanished, "a vanished copy never restarts");

@@ -30,7 +30,7 @@ use codeco_protocol::resources::Resources;
 use codeco_protocol::taints::Taint;
 use codeco_protocol::token::{Term, Token};
 use codeco_protocol::units::{BootTime, Micros, MilliWatts};
-use codeco_protocol::workload::{PartitionPolicy, Workload, WorkloadSpec};
+use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use crate::extensions::JournalledExtensions;
 use crate::presence::Presence;
@@ -146,6 +146,8 @@ pub enum LedgerInput {
     Resize(CopyNeed),
     /// All copies that need more than this node can give, and should move.
     Outgrown(Vec<CopyNeed>),
+    /// The fleet refuses this node, because it was removed or a clone has taken its place.
+    Disowned,
 }
 
 /// An effect for the shell to carry out, in order.
@@ -343,6 +345,7 @@ impl Ledger {
                 // Skip the check below: the new capacity may be less than what is allocated.
                 return;
             }
+            LedgerInput::Disowned => self.stop_lease_free(out),
             LedgerInput::Presence(presence) => self.set_presence(presence),
             LedgerInput::MayTrim(may_trim) => self.set_may_trim(now, may_trim),
             LedgerInput::Resize(need) => self.resize(now, &need, out),
@@ -630,13 +633,6 @@ impl Ledger {
             .chain(self.earlier_life_ends)
             .min();
         expiry.map_or(self.next_lease_request, |expiry| expiry.min(self.next_lease_request))
-    }
-
-    fn may_run(&self, now: BootTime, spec: &WorkloadSpec) -> bool {
-        match spec.partition {
-            PartitionPolicy::Autonomous => true,
-            PartitionPolicy::Fence => self.lease.is_valid(now),
-        }
     }
 }
 

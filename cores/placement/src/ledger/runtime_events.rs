@@ -27,7 +27,8 @@ impl Ledger {
         };
         // A vanished copy was not found at startup and may still run on another machine with the same
         // journal.
-        if entry.run != RunPhase::Waiting || entry.vanished || !self.may_run(now, spec) {
+        let lacks_lease = spec.needs_lease(token) && !self.lease.is_valid(now);
+        if entry.run != RunPhase::Waiting || entry.vanished || lacks_lease {
             return;
         }
         let workload = Workload { replica: replica.clone(), token, spec: spec.clone() };
@@ -137,6 +138,12 @@ impl Ledger {
         if *fact == RuntimeFact::Fenced && std::mem::take(&mut entry.vanished) && phase == HeldPhase::Stopping
         {
             out.push(LedgerOutput::Stop { replica: replica.clone(), token });
+        }
+        // A guard of 0.3.0 outlasts the upgrade of its agent, and starts no `fence` copy without a lease.
+        if *fact == RuntimeFact::Fenced
+            && let Some(spec) = &mut entry.spec
+        {
+            spec.take_lease_free();
         }
         let close_reason = match (fact, phase) {
             (RuntimeFact::Stopped | RuntimeFact::Rejected(_), HeldPhase::Stopping) => {

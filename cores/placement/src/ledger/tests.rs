@@ -8,7 +8,7 @@ use codeco_protocol::in_place::{CopyId, InPlaceVersion, UpdateInPlace};
 use codeco_protocol::messages::ClosedReason;
 use codeco_protocol::token::{Attempt, Epoch, MandateId};
 use codeco_protocol::units::{Bytes, MilliCpu};
-use codeco_protocol::workload::RestartPolicy;
+use codeco_protocol::workload::{PartitionPolicy, RestartPolicy};
 
 use super::*;
 

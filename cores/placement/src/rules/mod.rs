@@ -9,6 +9,7 @@
 //! | [`takeover`] | new lead | no decision until every member has reported or was waited out |
 //! | [`mandate`] | home | no second cluster is asked until the first has returned the mandate |
 //! | [`lease`] | node and lead | the node's count of a lease ends first |
+//! | [`lease_free`] | lead | a copy without a lease has no successor until its node has proven its end |
 //! | [`contact`] | lead and home | the cluster's count of `lostAfter` ends first |
 //! | [`brake`] | lead and home | no failover while most members are missing |
 //!
@@ -18,6 +19,7 @@ pub mod attempt;
 pub mod brake;
 pub mod contact;
 pub mod lease;
+pub mod lease_free;
 pub mod mandate;
 pub mod slot;
 mod switches;

@@ -21,6 +21,8 @@ pub enum Rule {
     /// `lead/lease_rules.rs`: a copy that was started without a lease cannot be waited out; its end must be
     /// proven.
     PolicyOfTheCopyCounts,
+    /// `lead/lease_free.rs`: the same holds for a `fence` copy that needs no lease.
+    LeaseFreeCopyIsNotWaitedOut,
     /// `lead/names.rs`: a cluster runs only one replica of a given name.
     NameHasOneCopy,
     /// `home/name_conflicts.rs`: of two applications with the same name, the later one is deleted.

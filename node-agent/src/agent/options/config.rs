@@ -136,6 +136,10 @@ pub struct AgentConfig {
     pub container_subnet: crate::runtime::Subnet,
     /// Folder of the CNI plugins, if it is none of the usual ones.
     pub cni_plugins: Option<PathBuf>,
+    /// True if containers without a seccomp profile get the runtime's.
+    pub seccomp_default: bool,
+    /// PEM file with the authorities of the environment's proxy.
+    pub proxy_ca: Option<PathBuf>,
     /// Lease timing.
     pub lease: LeaseConfig,
     /// The base of the timers that no `fence` copy relies on, if it is shorter than the lease.
@@ -310,6 +314,8 @@ impl AgentOptions {
             node_port_addresses: node_port_addresses(&self.node_port_addresses, self.listen)?,
             container_subnet: super::values::container_subnet(self.container_subnet.as_deref())?,
             cni_plugins: self.cni_plugins.clone(),
+            seccomp_default: self.seccomp_default,
+            proxy_ca: self.proxy_ca.clone(),
             stop_workloads_on_exit: self.stop_workloads_on_exit,
             membership: self.profile.unwrap_or_default().config(),
             learning: self.learning.unwrap_or_default(),
@@ -380,7 +386,6 @@ impl AgentOptions {
             token: self.prometheus_token_file.clone(),
             basic: self.prometheus_basic_auth_file.clone(),
             headers: self.prometheus_headers_file.clone(),
-            proxy_ca: self.proxy_ca.clone(),
         };
         url.map(|url| Server::new(field, url, &access)).transpose()
     }
@@ -396,11 +401,7 @@ impl AgentOptions {
     }
 
     fn traces(&self) -> Result<Option<Receiver>, ConfigError> {
-        let files = ReceiverFiles {
-            ca: self.otlp_ca.clone(),
-            headers: self.otlp_headers_file.clone(),
-            proxy_ca: self.proxy_ca.clone(),
-        };
+        let files = ReceiverFiles { ca: self.otlp_ca.clone(), headers: self.otlp_headers_file.clone() };
         Receiver::new(self.otlp_endpoint.as_deref(), files)
     }
 

@@ -156,8 +156,8 @@ pub struct AgentOptions {
     /// Unused images are removed once their disk is fuller than this, in per cent [default: 85].
     #[arg(long, env = "CODECO_IMAGE_DISK_HIGH", value_name = "PERCENT")]
     pub image_disk_high: Option<u8>,
-    /// Unused images are removed until their disk is no fuller than this, in per cent [default: 5 less than
-    /// --image-disk-high].
+    /// Unused images are removed until their disk is no fuller than this, in per cent. Spare images for failovers are
+    /// pulled only below it [default: 5 less than --image-disk-high].
     #[arg(long, env = "CODECO_IMAGE_DISK_LOW", value_name = "PERCENT")]
     pub image_disk_low: Option<u8>,
     /// Time for which an image stays after its last use, however full its disk is, such as 90s or 1h [default: 2m].
@@ -290,8 +290,7 @@ pub struct AgentOptions {
     /// tenant [default: none].
     #[arg(long, env = "CODECO_PROMETHEUS_HEADERS_FILE", value_name = "FILE")]
     pub prometheus_headers_file: Option<PathBuf>,
-    /// PEM file with the authorities of the proxy in `HTTPS_PROXY`, for --prometheus, --remote-write,
-    /// --otlp-endpoint and --ocm-kubeconfig [default: none].
+    /// PEM file with the authorities of the proxy in `HTTPS_PROXY`, for all calls through it [default: none].
     // The variable is the one that OCM sets for a `caBundle` (pkg/addon/templateagent/decorator.go).
     #[arg(long, env = "CA_BUNDLE_FILE_PATH", value_name = "FILE")]
     pub proxy_ca: Option<PathBuf>,
@@ -390,6 +389,10 @@ pub struct AgentOptions {
     /// /usr/libexec/cni or /opt/cni/bin].
     #[arg(long, env = "CODECO_CNI_PLUGINS")]
     pub cni_plugins: Option<PathBuf>,
+    /// Give containers without a `seccompProfile` the profile `RuntimeDefault`. For the `containers` runtime; `codeco
+    /// setup` turns it on for new nodes.
+    #[arg(long, env = "CODECO_SECCOMP_DEFAULT")]
+    pub seccomp_default: bool,
     /// Duration of a node lease, in milliseconds. If a node and its leader differ, the shorter value applies
     /// [default: 2000].
     #[arg(long, env = "CODECO_LEASE_MS", value_parser = span::millis::<u64>)]

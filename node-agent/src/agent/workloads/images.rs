@@ -62,6 +62,11 @@ impl Workloads {
         }
         let shared = Arc::clone(self);
         self.tasks.spawn(async move {
+            if let Some(images) = images.as_ref().filter(|_| needs.is_spare) {
+                let generation = needs.generation;
+                let lack = images.lack_of_spare(&replica, needs).await;
+                return shared.answer(lead, &ImagesState::new(&replica, generation, lack));
+            }
             let mut lack = shared.fetch_programs_ahead(&replica, &needs, ANSWER_WAIT).await;
             if let Some(images) = images {
                 let mut changes = images.subscribe();

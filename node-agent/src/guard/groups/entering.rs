@@ -63,7 +63,13 @@ impl ContainerGroup {
     ) -> io::Result<(Self, Vec<String>)> {
         let outside = Group::of_process("self")?;
         let of_agent = made_by_agent(&outside, environment);
-        Ok(Self::set_up(outside, of_agent, limits))
+        let (own, problems) = Self::set_up(outside, of_agent, limits);
+        if own.version() == Version::Two {
+            // As under a kubelet, an OOM kill ends the whole container, which would otherwise live on without its
+            // worker. The file is missing without the memory controller.
+            let _ = own.group.write("memory.oom.group", "1");
+        }
+        Ok((own, problems))
     }
 
     fn set_up(outside: Group, of_agent: Option<(Group, AdmitBy)>, limits: &[Limit]) -> (Self, Vec<String>) {

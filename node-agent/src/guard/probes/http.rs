@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use codeco_fabric::http::client::{self, Proxy};
+use codeco_fabric::http::client;
 use ureq::http::header::LOCATION;
 
 use super::check::timeout_message;
@@ -71,8 +71,7 @@ fn request(
     timeout: Duration,
 ) -> Result<Answer, ureq::Error> {
     // Like the kubelet, skip certificate verification: no certificate is issued for a replica's address.
-    let agent =
-        client::config(timeout, Proxy::Never).tls_config(client::trusting_anyone()).build().new_agent();
+    let agent = client::config(timeout).tls_config(client::trusting_anyone()).build().new_agent();
     let headers =
         headers.iter().filter(|(name, _)| location.keeps_host_header || !name.eq_ignore_ascii_case("host"));
     let request =

@@ -25,7 +25,7 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::usage::Use;
-use codeco_protocol::workload::{PartitionPolicy, Workload};
+use codeco_protocol::workload::Workload;
 
 use super::containers::{self, Role};
 use super::copies::{self, CopyId};
@@ -202,7 +202,7 @@ impl Supervisor {
             let reason = format!("its init container {name:.64} has the name of another container");
             return Err(StartError::InvalidSpec { replica, reason });
         }
-        if has_fence_policy(&workload) && now >= self.lease.until {
+        if workload.needs_lease() && now >= self.lease.until {
             return Err(StartError::NoLease { replica, lease_until: self.lease.until });
         }
         if let Some(replaced) = replaced {
@@ -397,9 +397,5 @@ impl Supervisor {
 }
 
 fn is_timed(replica: &Replica) -> bool {
-    has_fence_policy(&replica.workload) || replica.deadline().is_some()
-}
-
-fn has_fence_policy(workload: &Workload) -> bool {
-    workload.spec.partition == PartitionPolicy::Fence
+    replica.workload.needs_lease() || replica.deadline().is_some()
 }

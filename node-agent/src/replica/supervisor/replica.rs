@@ -4,7 +4,7 @@ use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{RestartPolicy, Workload};
 
 use super::container::{Container, ContainerState};
-use super::{Action, Signal, Slot, SpawnFailure, has_fence_policy};
+use super::{Action, Signal, Slot, SpawnFailure};
 use crate::replica::containers::Role;
 use crate::replica::{
     DEADLINE_EXCEEDED, Exit, KillCause, Lease, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind,
@@ -117,7 +117,7 @@ impl Replica {
 
     /// Returns `true` if the replica must be killed when the lease expires.
     fn must_die_at_lease_end(&self) -> bool {
-        has_fence_policy(&self.workload)
+        self.workload.needs_lease()
             && match self.state {
                 State::Alive => true,
                 // Without `kill_at`, the kill has been sent already.

@@ -4,7 +4,7 @@ use codeco_protocol::ids::{AppName, AppUid, Namespace, ServiceName};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Attempt;
 use codeco_protocol::units::Micros;
-use codeco_protocol::workload::{ContainerSpec, RestartPolicy, WorkloadSpec};
+use codeco_protocol::workload::{ContainerSpec, PartitionPolicy, RestartPolicy, WorkloadSpec};
 
 use super::*;
 use crate::replica::{KillCause, ReplicaPhase, RuntimeEventKind};

@@ -24,6 +24,7 @@ use copy_files::AllCopyFiles;
 #[derive(Debug)]
 pub(crate) struct Containers {
     files: AllCopyFiles,
+    seccomp_default: bool,
     pub(crate) images: Arc<images::Images>,
     pub(crate) network: Arc<network::Network>,
 }
@@ -41,7 +42,12 @@ impl Containers {
             path: config.images.socket.display().to_string(),
             detail,
         })?;
-        Ok(Self { files: AllCopyFiles::open(&state), images, network: Arc::new(network) })
+        Ok(Self {
+            files: AllCopyFiles::open(&state),
+            seccomp_default: config.seccomp_default,
+            images,
+            network: Arc::new(network),
+        })
     }
 
     /// Prepares the sandbox of a copy that is about to start. Idempotent.
@@ -53,7 +59,7 @@ impl Containers {
 
         let network = self.network.add(workload).await?;
 
-        let sandbox = Sandbox { images, network };
+        let sandbox = Sandbox { images, network, seccomp_default: self.seccomp_default };
         let written = self.files.write(&workload.replica, workload.token, sandbox);
         written.await.map_err(|error| format!("its images and network cannot be noted: {error}"))
     }

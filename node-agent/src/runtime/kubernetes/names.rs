@@ -183,7 +183,7 @@ pub(super) async fn reconcile(
             }
             // The Service that this one replaces is not gone yet.
             (Err(CallError::Refused(409, _)), _) if matches!(step, Step::Create(..)) => {
-                progress = Progress::Waiting
+                progress = Progress::Waiting;
             }
             // A namespace that is being deleted returns with its pods, and a node port may become free.
             (Err(error), Some(claim)) if error.is_refusal() && !error.is_missing() => {

@@ -114,6 +114,7 @@ impl Shared {
         let Some(member) = self.member.get() else { return };
         let mut known = self.unsynced.lock();
         known.insert(reporter, unsynced);
-        Health::of(member).set_unsynced_objects(&known.values().cloned().flatten().collect());
+        let all = known.values().flatten().map(|(app, why)| (app.clone(), why.clone()));
+        Health::of(member).set_unsynced_objects(&all.collect());
     }
 }

@@ -323,7 +323,7 @@ impl Runtime for ProcessRuntime {
     }
 
     fn sets_limits(&self) -> bool {
-        limits::can_be_set()
+        limits::try_out().is_empty()
     }
 
     fn hosts_folder(&self) -> Option<PathBuf> {

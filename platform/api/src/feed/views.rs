@@ -257,7 +257,7 @@ pub enum AttentionCause {
     Braked,
     /// Nodes of clusters that are heard do not answer.
     NodesDown,
-    /// Nodes answer, but take no work.
+    /// Nodes answer, but take no work or report a problem of their machine.
     NodesNotReady,
     /// Certificates should have been renewed by now.
     CertificatesExpiring,

@@ -6,14 +6,12 @@ use std::time::Duration;
 use aws_lc_rs::digest::{Context, SHA256};
 use codeco_protocol::objects::Digest;
 
-use super::client;
+use super::{client, trust};
 
 /// Deadline of a whole download. It lets a gibibyte pass a link of 1 Mbit/s.
 const DOWNLOAD_TIME_MAX: Duration = Duration::from_secs(3 * 3_600);
 /// Time for which a server may be silent.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// Release pages commonly redirect to a store.
-const REDIRECTS_MAX: u32 = 5;
 const CHUNK_LEN: usize = 64 << 10;
 
 /// The party that has written a URL.
@@ -110,15 +108,15 @@ impl Download<'_> {
     }
 
     fn request(&self) -> Result<ureq::Body, DownloadError> {
-        let config = client::config(DOWNLOAD_TIME_MAX, client::proxy_for(self.url))
-            .timeout_resolve(Some(SILENCE_MAX))
-            .timeout_connect(Some(SILENCE_MAX))
-            .timeout_per_read(Some(SILENCE_MAX))
-            .tls_config(client::trusting(client::system_roots()))
-            .https_only(self.author == Author::Confined)
-            .max_redirects(REDIRECTS_MAX)
-            .user_agent(client::USER_AGENT);
-        let answer = config.build().new_agent().get(self.url).call().map_err(|error| match error {
+        let call = |url: &str| {
+            let config = client::config(DOWNLOAD_TIME_MAX)
+                .timeout_resolve(Some(SILENCE_MAX))
+                .timeout_connect(Some(SILENCE_MAX))
+                .timeout_per_read(Some(SILENCE_MAX))
+                .https_only(self.author == Author::Confined);
+            client::outgoing(config, url, trust::system_roots())?.get(url).call()
+        };
+        let answer = client::follow_redirects(self.url, call).map_err(|error| match error {
             ureq::Error::RequireHttpsOnly(_) => DownloadError::WithoutTls,
             other => DownloadError::Unreachable(other.to_string()),
         })?;

@@ -6,9 +6,12 @@ pub mod headers;
 mod limits;
 mod peers;
 pub mod probe;
+pub mod proxy;
 mod retirement;
 #[cfg(test)]
 pub(crate) mod tests;
+pub mod tls;
+pub mod trust;
 
 pub use limits::Limits;
 pub use peers::{ConnectionPermit, Peers};

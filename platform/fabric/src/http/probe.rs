@@ -1,16 +1,17 @@
 //! One request that asks whether a server, or a series of Prometheus, is there. All calls block.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
-use rustls::pki_types::CertificateDer;
+use rustls::ClientConfig;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use ureq::RequestBuilder;
 use ureq::http::HeaderValue;
 
-use super::client::{self, Proxy};
+use super::client;
 
 /// Maximum size of a query's answer, in bytes.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
@@ -89,13 +90,13 @@ pub struct Prober {
 }
 
 impl Prober {
-    /// Returns a client that trusts the authorities `roots`, and whose call ends after `deadline`.
+    /// Returns a client whose call ends after `deadline`.
     ///
     /// # Errors
     /// The token is no text that a header can hold.
     pub fn new(
         deadline: Duration,
-        roots: &[CertificateDer<'_>],
+        tls: Arc<ClientConfig>,
         authorization: Option<Authorization>,
     ) -> Result<Self, Failure> {
         let header = authorization.map(|authorization| match authorization {
@@ -113,11 +114,8 @@ impl Prober {
             header.set_sensitive(true);
         }
         // Without a limit of its own, a silent name service would look like a silent server.
-        let config = client::config(deadline, Proxy::Never).timeout_resolve(Some(deadline / 2));
-        let config = config
-            .tls_config(client::trusting(roots))
-            .user_agent(concat!("codeco/", env!("CARGO_PKG_VERSION")));
-        Ok(Self { agent: config.build().new_agent(), authorization })
+        let config = client::config(deadline).timeout_resolve(Some(deadline / 2));
+        Ok(Self { agent: client::with_tls(config, tls), authorization })
     }
 
     fn authorized<Body>(&self, request: RequestBuilder<Body>) -> RequestBuilder<Body> {

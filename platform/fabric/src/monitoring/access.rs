@@ -41,8 +41,6 @@ pub struct Access {
     pub basic: Option<PathBuf>,
     /// Further headers, as one `NAME: VALUE` a line.
     pub headers: Option<PathBuf>,
-    /// Further authorities as PEM, trusted while the environment names a proxy.
-    pub proxy_ca: Option<PathBuf>,
 }
 
 /// The content of those files at one call. It has no `Debug`, so that it cannot reach a log.

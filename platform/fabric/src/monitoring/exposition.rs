@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use codeco_protocol::units::WallTime;
 
-use crate::http::client::{self, Proxy};
+use crate::http::client;
 
 /// Maximum size of a page of metrics, in bytes.
 const PAGE_BYTES_MAX: u64 = 4 << 20;
@@ -58,7 +58,7 @@ pub fn scrape(
     if !path.starts_with('/') {
         return Err(ExpositionError::Unserved("the path does not begin with '/'".to_owned()));
     }
-    let agent = client::config(deadline, Proxy::Never).build().new_agent();
+    let agent = client::config(deadline).build().new_agent();
     let request = agent.get(format!("http://{address}{path}")).header("accept", "text/plain;version=0.0.4");
     let mut response = request.call().map_err(unserved)?;
     if !response.status().is_success() {

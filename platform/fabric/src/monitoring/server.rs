@@ -10,7 +10,7 @@ use serde::Deserialize;
 use ureq::http::Uri;
 
 use super::access::{Access, Credentials, authorities};
-use crate::http::client::{self, Proxy};
+use crate::http::{client, trust};
 use crate::process::ConfigError;
 
 /// Timeout of a whole call.
@@ -103,22 +103,18 @@ impl Server {
 
     fn agent(&self) -> Result<ureq::Agent, String> {
         let is_tls = self.url.get(..5).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https"));
-        let mut roots = match &self.access.ca {
+        let roots = match &self.access.ca {
             _ if !is_tls => Vec::new(),
             Some(path) => authorities(path)?,
-            None => rustls_native_certs::load_native_certs().certs,
+            None => trust::system_roots().to_vec(),
         };
-        if let Some(path) = self.access.proxy_ca.as_ref().filter(|_| ureq::Proxy::try_from_env().is_some()) {
-            roots.extend(authorities(path)?);
-        }
         if roots.is_empty() && is_tls {
             return Err(format!(
                 "no authority is known for {}: name a PEM file with --prometheus-ca",
                 self.shown()
             ));
         }
-        let config = client::config(CALL_MAX, Proxy::FromEnvironment).tls_config(client::trusting(&roots));
-        Ok(config.user_agent(concat!("codeco/", env!("CARGO_PKG_VERSION"))).build().new_agent())
+        client::outgoing(client::config(CALL_MAX), &self.url, &roots).map_err(|error| error.to_string())
     }
 
     fn post(

@@ -56,6 +56,8 @@ pub trait LinksObserver: Send + Sync + 'static {
     fn on_cut_off(&self, cut_off: bool);
     /// Called once if a later process has the same identity, for example after the disk was cloned.
     fn on_superseded(&self);
+    /// Called whenever a hub or the own cluster refuses this member as revoked or superseded.
+    fn on_disowned(&self) {}
     /// Called with the addresses of this cluster's members, to be saved for the next start.
     fn on_peer_addresses(&self, peers: Vec<SocketAddr>);
 }
@@ -400,6 +402,9 @@ impl LinksActor {
     /// first time.
     fn on_refused(&self, peer: &Role, reason: RefusalReason) {
         let is_trusted = *peer == Role::Hub || *peer == self.shared_state.own.role;
+        if is_trusted && matches!(reason, RefusalReason::Superseded | RefusalReason::Revoked) {
+            self.config.observer.on_disowned();
+        }
         if reason == RefusalReason::Superseded && is_trusted && self.shared_state.router.supersede() {
             self.config.observer.on_superseded();
         }

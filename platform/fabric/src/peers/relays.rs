@@ -91,11 +91,15 @@ impl SharedState {
         if view.dials_out_only() && view.identity.cluster() != from_cluster {
             return Some(view.advertised_address().unwrap_or(NOWHERE));
         }
-        if let Some(address) = published.filter(|address| !address.ip().is_unspecified()) {
-            return Some(address);
-        }
+        let published = published.filter(|address| !address.ip().is_unspecified());
         let observed = self.link(view.identity.id).map(|connection| connection.remote_addr());
-        Some(observed.filter(|observed| !is_relayed(*observed)).unwrap_or(NOWHERE))
+        let observed = observed.filter(|observed| !is_relayed(*observed));
+        // Behind NAT, a hub observes the router's outer address, which neighbours cannot use.
+        let is_observed_better = !view.dials_out_only() && view.details().listens_on_all;
+        Some(
+            if is_observed_better { observed.or(published) } else { published.or(observed) }
+                .unwrap_or(NOWHERE),
+        )
     }
 
     /// Returns the owner of `view` as channels reach it.

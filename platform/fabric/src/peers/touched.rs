@@ -22,6 +22,7 @@ impl TouchedMembers {
     /// Returns `true` if the fact of this key is such a state. Measurements are not: they change at rest too.
     pub(super) fn is_state(key: &str) -> bool {
         FactKey::is_replica(key)
+            || key == FactKey::Member.text_of_fields()
             || FactKey::is_app(key)
             || [
                 FactKey::Member,

@@ -202,7 +202,8 @@ impl Member {
             name: config.name.clone(),
             address: shared_state.address(),
             version: env!("CARGO_PKG_VERSION").into(),
-            started: config.began,
+            // A life stays in the future after one start with a clock that was ahead.
+            started: config.began.min(clock.now()),
             not_ready: Some("starting".into()),
             certificate_expires: credentials.validity().not_after,
             lead: None,

@@ -4,12 +4,14 @@ use std::time::Instant;
 
 use codeco_protocol::images::{Login, Reference, is_image_digest};
 use codeco_protocol::objects::Digest;
+use rustls::pki_types::CertificateDer;
 use serde_json::Value;
 use ureq::http::{Method, Request, Response, Uri};
 use ureq::{Body, ResponseExt as _};
+use url::Url;
 
 use super::{Challenge, Registries};
-use crate::http::client;
+use crate::http::{client, trust};
 use crate::monitoring::authorities;
 
 /// The media types of indexes and manifests. Without the first two, a registry answers with the manifest of one
@@ -23,7 +25,6 @@ const MEDIA_TYPES: [&str; 4] = [
 /// The size up to which the specification asks clients to support manifests.
 const MANIFEST_LEN_MAX: u64 = 4 << 20;
 const TOKEN_ANSWER_LEN_MAX: u64 = 64 << 10;
-const REDIRECTS_MAX: u32 = 3;
 const LOGINS_MAX: usize = 4;
 
 /// The reason why a tag has no digest. No text of the server is quoted.
@@ -50,6 +51,9 @@ pub enum LookupError {
     /// The registry refuses each login.
     #[error("its registry refuses the login of the pull secret")]
     LoginRefused,
+    /// The registry answers 429.
+    #[error("its registry limits the rate of requests; log in with a pull secret, or use a mirror")]
+    RateLimited,
     /// Any other status.
     #[error("its registry answers with status {0}")]
     Status(u16),
@@ -63,22 +67,30 @@ impl From<ureq::Error> for LookupError {
         match error {
             ureq::Error::Timeout(_) => Self::Late,
             ureq::Error::RequireHttpsOnly(_) => Self::Unfit("leads to a server without TLS"),
-            // The error of rustls arrives inside one of input and output, and has only these words.
-            other if other.to_string().contains("InvalidContentType") => Self::PlainHttp,
+            ureq::Error::Io(error)
+                if matches!(
+                    error.get_ref().and_then(|inner| inner.downcast_ref()),
+                    Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType))
+                ) =>
+            {
+                Self::PlainHttp
+            }
+            ureq::Error::Http(_) => Self::Unfit("gives a token or a URL that fits no request"),
             other => Self::Unreachable(other.to_string()),
         }
     }
 }
 
+#[derive(Clone)]
 struct Lookup<'a> {
     image: &'a Reference,
     url: String,
-    tls: ureq::tls::TlsConfig,
+    roots: &'a [CertificateDer<'static>],
     deadline: Instant,
 }
 
 impl Registries {
-    /// Returns the digest for which the tag of `image` stands now. Blocks until `deadline` at most.
+    /// Returns the digest for which `image` stands now. Blocks until `deadline` at most.
     ///
     /// # Errors
     /// [`LookupError`].
@@ -89,31 +101,34 @@ impl Registries {
         deadline: Instant,
     ) -> Result<String, LookupError> {
         let base = self.url_of(&image.registry).ok_or(LookupError::OnEachNode)?;
-        let url = format!("{base}/v2/{}/manifests/{}", image.repository, image.tag_or_latest());
-        let mut roots = client::system_roots().to_vec();
+        let wanted = image.digest.as_deref().unwrap_or(image.tag_or_latest());
+        let url = format!("{base}/{}/manifests/{wanted}", image.repository);
+        let mut roots = trust::system_roots().to_vec();
         if let Some(path) = &self.ca {
             roots.extend(authorities(path).map_err(LookupError::Unreachable)?);
         }
-        Lookup { image, url, tls: client::trusting(&roots), deadline }.run(logins)
+        Lookup { image, url, roots: &roots, deadline }.run(logins)
     }
 }
 
 impl Lookup<'_> {
     fn run(&self, logins: &[Login]) -> Result<String, LookupError> {
         // Docker Hub counts a GET as a pull, and a HEAD not (docs.docker.com/docker-hub/usage/pulls).
-        let answer = self.ask(Method::HEAD, None)?;
+        let answer = self.ask(&Method::HEAD, None)?;
         if answer.status() != 401 {
             return self.digest_in(&answer, None);
         }
         // The login is meant for this registry, and not for a server to which it redirects.
         let is_own = self.url.parse::<Uri>().is_ok_and(|own| own.authority() == answer.get_uri().authority());
         let logins = if is_own { logins } else { &[] };
+        // A token is valid only at the server that has asked for it.
+        let challenger = Self { url: answer.get_uri().to_string(), ..self.clone() };
         let headers = answer.headers().get_all("www-authenticate").iter();
         let challenge = headers.filter_map(|value| value.to_str().ok()).find_map(Challenge::parse);
         let challenge = challenge.ok_or(LookupError::Unfit("asks for an unknown kind of login"))?;
         // A public image needs no login, so a wrong one must not keep it out.
         for login in logins.iter().take(LOGINS_MAX).map(Some).chain([None]) {
-            match self.digest_as(login, &challenge) {
+            match challenger.digest_as(login, &challenge) {
                 Err(LookupError::NeedsLogin) => {}
                 outcome => return outcome,
             }
@@ -126,7 +141,7 @@ impl Lookup<'_> {
             Challenge::Basic => login.ok_or(LookupError::NeedsLogin)?.basic(),
             Challenge::Bearer { realm, service } => self.bearer(realm, service.as_deref(), login)?,
         };
-        self.digest_in(&self.ask(Method::HEAD, Some(&authorization))?, Some(&authorization))
+        self.digest_in(&self.ask(&Method::HEAD, Some(&authorization))?, Some(&authorization))
     }
 
     fn bearer(
@@ -135,15 +150,12 @@ impl Lookup<'_> {
         service: Option<&str>,
         login: Option<&Login>,
     ) -> Result<String, LookupError> {
-        let scope = format!("repository:{}:pull", self.image.repository);
-        let mut request = self.agent(realm)?.get(realm).query("scope", scope);
-        if let Some(service) = service {
-            request = request.query("service", service);
-        }
-        if let Some(login) = login {
-            request = request.header("authorization", login.basic());
-        }
-        let mut answer = request.call()?;
+        // A mirror or a redirect may have put the repository below a path.
+        let path = self.url.split_once("/v2/").and_then(|(_, path)| path.rsplit_once("/manifests/"));
+        let scope = format!("repository:{}:pull", path.map_or(&*self.image.repository, |(name, _)| name));
+        let mut url = Url::parse(realm).map_err(|_| LookupError::Unfit("names no URL for tokens"))?;
+        url.query_pairs_mut().append_pair("scope", &scope).extend_pairs(service.map(|it| ("service", it)));
+        let mut answer = self.call(&Method::GET, url.as_str(), "*/*", login.map(Login::basic).as_deref())?;
         ensure_success(&answer)?;
         let body = answer.body_mut().with_config().limit(TOKEN_ANSWER_LEN_MAX).read_to_vec()?;
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
@@ -159,33 +171,36 @@ impl Lookup<'_> {
             return Ok(digest.to_owned());
         }
         // Older registries may leave the header out.
-        let mut answer = self.ask(Method::GET, authorization)?;
+        let mut answer = self.ask(&Method::GET, authorization)?;
         ensure_manifest(&answer)?;
         let manifest = answer.body_mut().with_config().limit(MANIFEST_LEN_MAX).read_to_vec()?;
         Ok(format!("sha256:{}", Digest::of(&manifest)))
     }
 
-    fn ask(&self, method: Method, authorization: Option<&str>) -> Result<Response<Body>, LookupError> {
-        let mut request =
-            Request::builder().method(method).uri(&self.url).header("accept", MEDIA_TYPES.join(", "));
-        if let Some(authorization) = authorization {
-            request = request.header("authorization", authorization);
-        }
-        let request =
-            request.body(()).map_err(|_| LookupError::Unfit("gives a token that fits no header"))?;
-        Ok(self.agent(&self.url)?.run(request)?)
+    fn ask(&self, method: &Method, authorization: Option<&str>) -> Result<Response<Body>, LookupError> {
+        self.call(method, &self.url, &MEDIA_TYPES.join(", "), authorization)
     }
 
-    /// Returns a client for one call. It drops the header `Authorization` at a redirect, and leaves TLS only if the
-    /// operator has named the registry without it.
-    fn agent(&self, url: &str) -> Result<ureq::Agent, LookupError> {
-        let left = self.deadline.checked_duration_since(Instant::now()).ok_or(LookupError::Late)?;
-        let config = client::config(left, client::proxy_for(url))
-            .tls_config(self.tls.clone())
-            .https_only(self.url.starts_with("https://"))
-            .max_redirects(REDIRECTS_MAX)
-            .user_agent(client::USER_AGENT);
-        Ok(config.build().new_agent())
+    /// Drops the header `Authorization` at a redirect, and leaves TLS only if the operator has named the registry
+    /// without it.
+    fn call(
+        &self,
+        method: &Method,
+        url: &str,
+        accept: &str,
+        mut authorization: Option<&str>,
+    ) -> Result<Response<Body>, LookupError> {
+        Ok(client::follow_redirects(url, |url| {
+            let left = self.deadline.checked_duration_since(Instant::now());
+            let config = client::config(left.ok_or(ureq::Error::Timeout(ureq::Timeout::Global))?);
+            let agent =
+                client::outgoing(config.https_only(self.url.starts_with("https://")), url, self.roots)?;
+            let mut request = Request::builder().method(method).uri(url).header("accept", accept);
+            if let Some(authorization) = authorization.take() {
+                request = request.header("authorization", authorization);
+            }
+            agent.run(request.body(())?)
+        })?)
     }
 }
 
@@ -194,6 +209,7 @@ fn ensure_success(answer: &Response<Body>) -> Result<(), LookupError> {
         200 => Ok(()),
         401 | 403 => Err(LookupError::NeedsLogin),
         404 => Err(LookupError::NotFound),
+        429 => Err(LookupError::RateLimited),
         other => Err(LookupError::Status(other)),
     }
 }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 pub use challenge::Challenge;
 pub use lookup::LookupError;
 
-use crate::http::client;
+use crate::http::proxy;
 use crate::process::ConfigError;
 
 /// The fleets in which a home pins tags.
@@ -58,28 +58,37 @@ impl Registries {
             };
             let (name, url) = read_entry(entry)
                 .ok_or_else(|| invalid("URL or NAME=URL, such as docker.io=https://mirror.example:5000"))?;
-            if urls.insert(name.to_owned(), url.to_owned()).is_some() {
+            if urls.insert(name.to_owned(), url).is_some() {
                 return Err(invalid("one entry for each registry"));
             }
         }
         Ok(Self { pin_images, urls, ca })
     }
 
-    /// Returns the URL in front of `/v2/`; `None` for a registry on the loopback address, which is another one on
+    /// Returns the URL in front of a repository's name; `None` for a registry on the loopback address, which is another one on
     /// each node.
     fn url_of(&self, registry: &str) -> Option<String> {
         match self.urls.get(registry) {
             Some(url) => Some(url.clone()),
-            None if registry == DOCKER_HUB => Some("https://registry-1.docker.io".to_owned()),
-            None => Some(format!("https://{registry}")).filter(|url| !client::is_loopback(url)),
+            None if registry == DOCKER_HUB => Some("https://registry-1.docker.io/v2".to_owned()),
+            None => Some(format!("https://{registry}/v2")).filter(|url| !proxy::is_loopback(url)),
         }
     }
 }
 
-fn read_entry(entry: &str) -> Option<(&str, &str)> {
+/// Returns the registry's name, and the URL in front of its repositories. A mirror may keep them below a path, as
+/// Harbor's proxy caches do; it may be written with or without `/v2`.
+fn read_entry(entry: &str) -> Option<(&str, String)> {
     let (name, url) = entry.split_once('=').map_or((None, entry), |(name, url)| (Some(name), url));
-    let url = url.trim_end_matches('/');
-    let host = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"))?;
+    let (scheme, rest) = url.split_once("://").filter(|(scheme, _)| ["http", "https"].contains(scheme))?;
+    let mut parts = rest.split('/').filter(|part| !part.is_empty()).peekable();
+    let host = parts.next()?;
+    parts.next_if_eq(&"v2");
+    let path: String = parts.flat_map(|part| ["/", part]).collect();
+    let is_plain_path = path.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
+    if !is_plain_path || (name.is_none() && !path.is_empty()) {
+        return None;
+    }
     let name = name.unwrap_or(host);
-    (is_host_and_port(host) && is_host_and_port(name)).then_some((name, url))
+    (is_host_and_port(host) && is_host_and_port(name)).then(|| (name, format!("{scheme}://{host}/v2{path}")))
 }

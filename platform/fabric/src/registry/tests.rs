@@ -62,7 +62,7 @@ fn login_does_not_follow_a_redirect_to_another_server() {
 fn page_of_a_proxy_and_silence_give_no_digest() {
     let page = serve(|_, _| response(200, &["content-type: text/html"], ""));
     assert!(matches!(look_up(&page, &[]), Err(LookupError::Unfit(_))));
-    assert_eq!(look_up(&serve(|_, _| response(429, &[], "")), &[]), Err(LookupError::Status(429)));
+    assert_eq!(look_up(&serve(|_, _| response(429, &[], "")), &[]), Err(LookupError::RateLimited));
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
     assert_eq!(look_up_within(&url, &[], Duration::from_millis(200)), Err(LookupError::Late));
@@ -73,11 +73,17 @@ fn registry_is_asked_with_tls_unless_an_entry_says_otherwise() {
     let new = |entries: &[&str]| {
         Registries::new(PinImages::Auto, &entries.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>(), None)
     };
-    let registries = new(&["http://plain.example:5000/", "a.example=https://mirror.example"]).unwrap();
+    let registries = new(&[
+        "http://plain.example:5000/",
+        "a.example=https://mirror.example",
+        "c.example=https://mirror.example/cache/c",
+    ])
+    .unwrap();
     for (name, url) in [
-        ("plain.example:5000", Some("http://plain.example:5000")),
-        ("a.example", Some("https://mirror.example")),
-        ("b.example", Some("https://b.example")),
+        ("plain.example:5000", Some("http://plain.example:5000/v2")),
+        ("a.example", Some("https://mirror.example/v2")),
+        ("b.example", Some("https://b.example/v2")),
+        ("c.example", Some("https://mirror.example/v2/cache/c")),
         ("localhost:5000", None),
         ("[::1]:5000", None),
     ] {

@@ -48,7 +48,7 @@ pub use ca::{
     CERTIFICATE_LIFETIME, Ca, CaError, IssueError, IssuedCertificate, KeyHash, Validity, certificate_pem,
 };
 pub use chain::{ChainSummary, IssuedBy};
-pub use clock::{ClockFile, TrustClock};
+pub use clock::{ClockFile, TrustClock, Witness};
 pub use credentials::{Credentials, CredentialsError};
 pub use expected::ExpectedPeer;
 pub use files::{FileError, read_private, write_private};

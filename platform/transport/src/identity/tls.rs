@@ -300,10 +300,17 @@ fn summary(
     ChainSummary::of(&chain).map_err(|e| unexpected_peer(e.to_string()))
 }
 
-/// Returns the latest `not_before` in the chain. A member whose wall clock is known to be wrong validates the
-/// chain as of that time at the earliest.
-fn chain_not_before(end_entity: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> WallTime {
-    summary(end_entity, intermediates).map_or(WallTime(0), |chain| chain.validity.not_before)
+/// Returns the time as of which a server's chain is verified. The role that it claims is checked with its signatures.
+fn server_time(
+    clock: &TrustClock,
+    end_entity: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
+) -> WallTime {
+    match summary(end_entity, intermediates) {
+        Ok(chain) if chain.id.identity.is_hub() => clock.validation_time_of_hub(chain.validity),
+        Ok(chain) => clock.validation_time(chain.validity),
+        Err(_) => clock.passed(),
+    }
 }
 
 impl ServerCertVerifier for MemberVerifier {
@@ -315,7 +322,7 @@ impl ServerCertVerifier for MemberVerifier {
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let now = self.clock.validation_time(chain_not_before(end_entity, intermediates));
+        let now = server_time(&self.clock, end_entity, intermediates);
         verify_chain(end_entity, &self.trust.store(), intermediates, now)?;
         self.check(end_entity, intermediates, &summary(end_entity, intermediates)?)?;
         Ok(ServerCertVerified::assertion())
@@ -362,11 +369,11 @@ impl ClientCertVerifier for MemberVerifier {
     ) -> Result<ClientCertVerified, Error> {
         // Accept expired certificates here, by verifying them as of their expiry. After the handshake, the
         // caller allows them only for renewal.
-        let mut now = self.clock.validation_time(chain_not_before(end_entity, intermediates));
-        if let Ok(chain) = summary(end_entity, intermediates) {
+        let now = match summary(end_entity, intermediates) {
             // The `max` guards against a chain whose certificates were never all valid at once.
-            now = now.min(chain.validity.not_after.max(chain.validity.not_before));
-        }
+            Ok(chain) => chain.validity.not_after.max(chain.validity.not_before),
+            Err(_) => self.clock.passed(),
+        };
         let verified = self
             .trust
             .client_verifier()
@@ -423,7 +430,7 @@ impl ServerCertVerifier for PinnedVerifier {
         let trust_domain = TrustDomain::of_authority(ca).map_err(|e| unexpected_peer(e.to_string()))?;
         let mut roots = RootCertStore::empty();
         roots.add(ca.clone().into_owned())?;
-        let now = self.clock.validation_time(chain_not_before(end_entity, intermediates));
+        let now = server_time(&self.clock, end_entity, intermediates);
         verify_chain(end_entity, &roots, intermediates, now)?;
         check_name(end_entity, &trust_domain, &self.expected)?;
         check_issuers(end_entity, intermediates, std::slice::from_ref(ca))

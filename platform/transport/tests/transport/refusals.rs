@@ -247,8 +247,12 @@ async fn member_of_a_later_version_connects_and_loses_only_its_unknown_stream() 
     // A life announcement (kind 10) whose body of 1 byte is the start time 7.
     send.write_all(&[10, 0, 0, 0, 1, 0, 0, 0, 7]).await.unwrap();
     let welcome = soon("the welcome", receive.read_to_end(100)).await.unwrap();
-    // The hub's welcome (kind 2) chooses version 9, and its life announcement has the start time 5.
-    assert_eq!(welcome, [2, 0, 0, 0, 1, 0, 0, 0, 9, 10, 0, 0, 0, 1, 0, 0, 0, 5], "version 9, life 5");
+    // The hub's welcome (kind 2) chooses version 9, and its life announcement has the start time 5. Its clock (kind 13) follows.
+    assert_eq!(
+        welcome[..19],
+        [2, 0, 0, 0, 1, 0, 0, 0, 9, 10, 0, 0, 0, 1, 0, 0, 0, 5, 13],
+        "version 9, life 5"
+    );
 
     let far = soon("the connection", hub.transport.accept()).await.unwrap();
     assert_eq!((far.protocol(), far.life()), (9, 7));

@@ -184,9 +184,14 @@ async fn member_whose_clock_is_in_1970_connects_and_renews() {
     let grant = node.transport.renew_at(hub.addr, ExpectedPeer::Hub, &request(&key)).await.unwrap();
     let renewed = grant.credentials(&key).unwrap();
     assert!(renewed.validity().not_after > credentials.validity().not_after);
-    // A member that has no reason to doubt its clock rejects certificates that are not valid yet.
+    // A clock may be slow without knowing it.
     let early = TrustClock::with_source(|| WallTime(1_700_000_000_000));
-    let strict = fleet.member_with(&credentials, |config| config.clock = early);
+    let slow = fleet.member_with(&credentials, |config| config.clock = early);
+    slow.transport.connect(hub.addr, ExpectedPeer::Hub).await.unwrap();
+    // A certificate that ends before a time that is known to have passed has expired, whatever the clock says.
+    let late = TrustClock::with_source(|| WallTime(5_000));
+    late.raise_floor(WallTime(4_000_000_000_000));
+    let strict = fleet.member_with(&credentials, |config| config.clock = late);
     let error = strict.transport.connect(hub.addr, ExpectedPeer::Hub).await.unwrap_err();
     assert!(matches!(error, ConnectError::NotTrusted { .. }), "{error}");
 }

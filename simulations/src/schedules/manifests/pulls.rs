@@ -65,10 +65,12 @@ impl World {
             let arrival = pulls.arrivals.entry((node, needed.image.clone()));
             ends_at = ends_at.max(*arrival.or_insert_with(|| self.now + self.rng.u64(..PULL_TIME_MAX)));
         }
-        pulls.requests.insert(replica.clone(), Request { node, generation: needs.generation, ends_at });
         let lack = (self.now < ends_at).then(|| "is pulling".to_owned());
-        if lack.is_some() {
-            self.shared.drawn.count_sight(Sight::CopyOutlastedPull);
+        if !needs.is_spare {
+            pulls.requests.insert(replica.clone(), Request { node, generation: needs.generation, ends_at });
+            if lack.is_some() {
+                self.shared.drawn.count_sight(Sight::CopyOutlastedPull);
+            }
         }
         let state = ImagesState::new(replica, needs.generation, lack);
         self.send(node, lead, &ControlMessage::Extension(Extension::of(&state)));

@@ -174,7 +174,7 @@ impl World {
         if self.shared.setup.weather != Weather::Outages {
             return Ok(());
         }
-        for (node, process) in self.copies().filter(|(_, it)| it.runs() && it.needs_lease()) {
+        for (node, process) in self.copies().filter(|(_, it)| it.runs() && it.is_fence()) {
             let copy = &process.workload;
             let cut_at = self.history.cut_off_at.get(&self.nodes[node].cluster);
             let Some((cut_at, limit)) = cut_at.zip(copy.spec.lost_after) else { continue };

@@ -456,6 +456,7 @@ fn node_state(sight: &Sight<'_>, log: &ChangeLog, view: &View) -> Option<NodeSta
         is_lead: is_heard && member.lead == Some(view.identity.id),
         is_starting: is_heard && status != NodeStatus::Ready && sight.has_just_started(member),
         is_certificate_due: is_heard && member.certificate_expires.0 < sight.wall.0 + CERTIFICATE_LOW_MS,
+        condition: view.details().into_conditions().next().filter(|_| is_heard).map(|it| it.message.into()),
         upkeep,
         upkeep_since: sight.wall,
         full_since: member.node.as_ref().is_some_and(is_full).then_some(sight.wall),

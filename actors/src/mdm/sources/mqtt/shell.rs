@@ -136,12 +136,12 @@ impl Shell {
         let (folders, name, is_tls) =
             (Arc::clone(&self.job.folders), self.credentials.clone(), self.broker.is_tls);
         let read = tokio::task::spawn_blocking(move || {
-            let credentials = Credentials::read(&folders.credentials, name.as_deref())?;
-            let roots = if is_tls { credentials.roots()? } else { Vec::new() };
-            Ok::<_, String>((credentials.login, roots))
+            let mut credentials = Credentials::read(&folders.credentials, name.as_deref())?;
+            let tls = if is_tls { Some(credentials.take_tls()?) } else { None };
+            Ok::<_, String>((credentials.login, tls))
         });
-        let (login, roots) = read.await.map_err(std::io::Error::other)?.map_err(Loss::Credentials)?;
-        let wire = Wire::open(&self.broker, roots).await?;
+        let (login, tls) = read.await.map_err(std::io::Error::other)?.map_err(Loss::Credentials)?;
+        let wire = Wire::open(&self.broker, tls).await?;
         Ok((wire, login.map(|(user, password)| Login::new(user, password))))
     }
 

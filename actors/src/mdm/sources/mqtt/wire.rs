@@ -5,8 +5,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -70,21 +70,14 @@ pub(super) enum Wire {
 }
 
 impl Wire {
-    /// Connects. With TLS, the broker needs a certificate for its name from one of the authorities `roots`.
-    pub(super) async fn open(broker: &Broker, roots: Vec<CertificateDer<'static>>) -> io::Result<Self> {
+    /// Connects, with TLS if there are settings for it.
+    pub(super) async fn open(broker: &Broker, tls: Option<Arc<ClientConfig>>) -> io::Result<Self> {
         let stream = TcpStream::connect((broker.host.as_str(), broker.port)).await?;
         stream.set_nodelay(true)?;
         let socket = Socket { watched: Some(stream), resting: None };
-        if !broker.is_tls {
-            return Ok(Self::Plain(socket));
-        }
-        let mut store = RootCertStore::empty();
-        store.add_parsable_certificates(roots);
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        let config = config.map_err(io::Error::other)?.with_root_certificates(store).with_no_client_auth();
+        let Some(config) = tls else { return Ok(Self::Plain(socket)) };
         let name = ServerName::try_from(broker.host.clone()).map_err(io::Error::other)?;
-        let stream = TlsConnector::from(Arc::new(config)).connect(name, socket).await?;
+        let stream = TlsConnector::from(config).connect(name, socket).await?;
         Ok(Self::Tls(Box::new(stream)))
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::http::probe::{Authorization, Failure, Prober};
+use codeco_fabric::http::trust;
 use codeco_protocol::sources::{Probe, ProbeTarget};
 
 use super::record::{FileVersion, Outcome};
@@ -19,11 +20,19 @@ const ADDRESSES_MAX: u32 = 4;
 /// Asks the source once. `credentials` is the node's folder of them.
 pub(super) fn ask(probe: &Probe, credentials: &Path, deadline: Duration) -> Outcome {
     let prober = |url: &str| {
-        let found = Credentials::read(credentials, probe.credentials.as_deref()).map_err(Failure::Unclear)?;
-        let is_plain = url.starts_with("http://");
-        let roots = if is_plain { Vec::new() } else { found.roots().map_err(Failure::Unclear)? };
+        let mut found =
+            Credentials::read(credentials, probe.credentials.as_deref()).map_err(Failure::Unclear)?;
+        let tls = if url.starts_with("http://") {
+            trust::tls_config(Vec::new(), None).map_err(|error| error.to_string())
+        } else {
+            found.take_tls()
+        };
         let basic = found.login.map(|(user, password)| Authorization::Basic(user, password));
-        Prober::new(deadline, &roots, found.token.map(Authorization::Bearer).or(basic))
+        Prober::new(
+            deadline,
+            tls.map_err(Failure::Unclear)?,
+            found.token.map(Authorization::Bearer).or(basic),
+        )
     };
     let outcome = match &probe.target {
         ProbeTarget::Tcp(authority) => connect(authority, deadline),

@@ -14,12 +14,27 @@ use super::*;
 use crate::rules::Rule;
 use crate::testing::{CLAIM, HOST_PATH, pod_with, through_a_file};
 
+mod lease_free;
 mod returning;
 
 type Sent = Vec<(MemberId, M)>;
 
 fn with_volume(source: &str) -> WorkloadSpec {
     WorkloadSpec { pod_spec_json: pod_with(source), ..spec(1, PartitionPolicy::Fence) }
+}
+
+/// Unlike a `fence` copy with data, an `autonomous` one need not be proven to have ended.
+fn autonomous(spec: WorkloadSpec) -> WorkloadSpec {
+    WorkloadSpec { partition: PartitionPolicy::Autonomous, ..spec }
+}
+
+/// Returns the copies that lease grants order to stop.
+fn revoked(sent: &Sent) -> Vec<(NodeId, Token)> {
+    let of_grant = |(node, message): &(MemberId, M)| match message.plain() {
+        M::LeaseGrant { revoke, .. } => revoke.iter().map(|(_, token)| (*node, *token)).collect(),
+        _ => Vec::new(),
+    };
+    sent.iter().flat_map(of_grant).collect()
 }
 
 /// A lead, with the home and the two nodes of one replica.
@@ -96,7 +111,18 @@ impl Site {
             *spec = self.spec.clone();
         }
         sent.extend(self.harness.receive(HOME, offer));
+        self.confirm_ends(&sent);
         sent
+    }
+
+    /// Has the nodes that are on answer the orders to close copies that they no longer have.
+    fn confirm_ends(&mut self, sent: &Sent) {
+        for (node, token) in revoked(sent) {
+            if let Some(facts) = self.nodes.get(&node).filter(|_| self.copy != Some((node, token))) {
+                let (reason, free) = (ClosedReason::AlreadyClosed, facts.free.clone());
+                self.harness.receive(node, M::Closed { replica: replica(), token, reason, free });
+            }
+        }
     }
 
     /// Ends the copy.
@@ -360,7 +386,7 @@ fn owners_word_lets_a_waiting_replica_start_elsewhere_with_an_event() {
         },
     ];
     for word in words {
-        let mut site = Site::serving(with_volume(CLAIM));
+        let mut site = Site::serving(autonomous(with_volume(CLAIM)));
         site.switch_off(N1);
         assert_eq!(site.start_next(), None);
         word(&mut site);
@@ -385,7 +411,7 @@ fn replica_that_may_leave_its_data_does_so_only_if_it_must() {
 
 #[test]
 fn node_on_which_no_copy_has_served_does_not_hold_the_replica() {
-    let mut site = Site::starting(with_volume(CLAIM), |_| {});
+    let mut site = Site::starting(autonomous(with_volume(CLAIM)), |_| {});
     site.close(ClosedReason::Rejected("this node has no such claim".into()));
     assert_eq!(site.start_next(), Some(N2));
     assert_eq!(site.events(), [""; 0]);

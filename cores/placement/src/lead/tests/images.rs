@@ -6,6 +6,7 @@ use codeco_protocol::image_pulls::{FetchImages, ImageStock, ImagesState};
 
 use super::super::image_search::ASK_EVERY;
 use super::super::images::{FETCHING_NODE, PULLING_NODE};
+use super::super::spare_images::{self, SpareState};
 use super::preempt::mark;
 use super::workloads::*;
 use super::*;
@@ -262,4 +263,22 @@ fn images_are_requested_only_from_a_node_that_can_take_the_next_copy() {
         facts_of(&mut harness, cordoned).cordoned = true;
         assert_eq!(asked(&pass_time(&mut harness, 1_000, &[])), Some((next, 2)));
     }
+}
+
+#[test]
+fn second_node_is_asked_for_spare_images_until_it_has_them() {
+    let (mut harness, _) = serving();
+    let mut round = |answer: Option<M>| {
+        let mut out = Vec::new();
+        if let Some(M::Extension(answer)) = answer {
+            harness.lead.handle_images_state(harness.now, N2, &answer, &mut out);
+        }
+        harness.now = harness.now + spare_images::ROUND;
+        harness.lead.ask_for_spare_images(harness.now, &mut out);
+        let state = harness.lead.spare_of(&replica()).map(|(node, state)| (node, state.clone()));
+        (out.len(), state.unwrap())
+    };
+    assert_eq!(round(None), (1, (N2, SpareState::Asked)));
+    assert_eq!(round(Some(answer(1, Some("pulls")))), (1, (N2, SpareState::Lacks("pulls".to_owned()))));
+    assert_eq!(round(Some(answer(1, None))), (0, (N2, SpareState::Held)));
 }

@@ -36,8 +36,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use codeco_protocol::api::{
-    ENV_APP, ENV_FENCING_TOKEN, ENV_INDEX, ENV_SERVICE, Probe, ProbeAction, ProbeKind, beyond_baseline,
-    post_start,
+    ENV_APP, ENV_FENCING_TOKEN, ENV_INDEX, ENV_SERVICE, Probe, ProbeAction, ProbeKind, SeccompProfile,
+    beyond_baseline, post_start,
 };
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use codeco_protocol::settings::ENV_PEERS;
@@ -62,6 +62,7 @@ use config::{Bind, Plan};
 use identity::Identity;
 use ipc::Ipc;
 pub(super) use ipc::mount_shared_ipc;
+pub use machine::Missing;
 pub(crate) use machine::{check_machine, missing_on_machine};
 pub(crate) use program::{has_marked_commands, mark_commands};
 pub(in crate::guard) use program::{is_marked, mark};
@@ -151,7 +152,9 @@ pub(super) fn prepare(
     let defaults = [("PATH", PATH), ("HOME", identity.home.as_str()), ("HOSTNAME", host_name.as_str())];
     program::add_defaults(&mut environment, image, &defaults);
     let capabilities = capabilities::of(container, trust, &capabilities::of_this_process())?;
-    let seccomp = seccomp::of(pod, container, &capabilities, files.folder)?;
+    let unnamed =
+        if sandbox.seccomp_default { SeccompProfile::RuntimeDefault } else { SeccompProfile::Unconfined };
+    let seccomp = seccomp::of(pod, container, unnamed, &capabilities, files.folder)?;
     let storage = StorageWatch::new(&changes, bounds::of(pod, container, &copy, scratch))
         .map_err(|error| format!("its files on the node's disk cannot be watched: {error}"))?;
 
@@ -204,7 +207,7 @@ fn read_sandbox(copy: &CopyFiles, pod: &Value) -> Result<Sandbox, String> {
         return Err("this node's agent has prepared no network for it".to_owned());
     }
     match missing_on_machine().first() {
-        Some(lack) => Err(format!("this node cannot run images: {lack}")),
+        Some(lack) => Err(format!("this node cannot run images: {}", lack.what)),
         None => Ok(sandbox),
     }
 }

@@ -56,15 +56,17 @@ const ARCHITECTURES: &[&str] = if cfg!(target_arch = "x86_64") {
 /// The position of the flags among the arguments of clone(2).
 const CLONE_FLAGS_INDEX: usize = if cfg!(target_arch = "s390x") { 1 } else { 0 };
 
-/// Returns the container's filter, or `None` if it gets none.
+/// Returns the container's filter, or `None` if it gets none. `unnamed` applies if the pod names no profile.
 pub(super) fn of(
     pod: &Value,
     container: &Value,
+    unnamed: SeccompProfile<'_>,
     held: &Capabilities,
     node_folder: &Path,
 ) -> Result<Option<Value>, String> {
     let named = field(pod, container, "seccompProfile").unwrap_or(&Value::Null);
-    let profile = SeccompProfile::of(named).ok_or(
+    let profile = if named.is_null() { Some(unnamed) } else { SeccompProfile::of(named) };
+    let profile = profile.ok_or(
         "securityContext.seccompProfile: expected the type RuntimeDefault, Unconfined, or Localhost with a \
          relative localhostProfile",
     )?;
@@ -134,7 +136,9 @@ mod tests {
     fn container_goes_before_its_pod_and_capabilities_lift_refusals() {
         let pod = spec(&json!({"type": "RuntimeDefault"}));
         let filter = |container: Value, held: Capabilities| {
-            of(&pod, &container, &held, Path::new("/")).unwrap().map(|filter| filter.to_string())
+            of(&pod, &container, SeccompProfile::Unconfined, &held, Path::new("/"))
+                .unwrap()
+                .map(|filter| filter.to_string())
         };
         assert!(filter(json!({}), [].into()).unwrap().contains("unshare"));
         let of_admin = filter(json!({}), [ADMIN].into()).unwrap();
@@ -147,7 +151,7 @@ mod tests {
     fn profile_of_the_node_must_exist_and_filter() {
         let state = tempfile::tempdir().unwrap();
         let pod = spec(&json!({"type": "Localhost", "localhostProfile": "own.json"}));
-        let filter = || of(&pod, &json!({}), &Capabilities::new(), state.path());
+        let filter = || of(&pod, &json!({}), SeccompProfile::Unconfined, &Capabilities::new(), state.path());
         assert!(filter().unwrap_err().contains("this node has no"));
         fs::create_dir(state.path().join(FOLDER)).unwrap();
         fs::write(state.path().join("seccomp/own.json"), "{}").unwrap();

@@ -141,6 +141,11 @@ impl Catalog {
         Some((id.clone(), record.clone()))
     }
 
+    /// Returns `true` if the image with this full name is usable. That does not count as a need of it.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.records.values().any(|record| record.names.contains_key(name) && record.has_its_layers())
+    }
+
     /// Adds a record or replaces that of the same image. Its names are taken from all other images.
     pub(super) fn put(&mut self, id: &str, record: Record) {
         let known = self.records.get(id);

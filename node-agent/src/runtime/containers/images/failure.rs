@@ -52,15 +52,20 @@ impl Failure {
         let words = status.message();
         let sign = SIGNS.iter().find(|(_, signs)| signs.iter().any(|sign| words.contains(sign)));
         match sign.map(|(reason, _)| *reason) {
-            Some(ImageFailure::ImageNotFound) if name.contains('@') => {
-                Self::new(ImageFailure::WrongDigest, "it has no image with this digest")
-            }
+            Some(ImageFailure::ImageNotFound) if name.contains('@') => Self::new(
+                ImageFailure::WrongDigest,
+                "it has no image with this digest; if that is a tag's pin, run `codeco repin`",
+            ),
             Some(reason @ (ImageFailure::ImageNotFound | ImageFailure::WrongArchitecture)) => {
                 Self::new(reason, "")
             }
             Some(ImageFailure::WrongDigest) => {
                 Self::new(ImageFailure::WrongDigest, "it has sent other bytes")
             }
+            Some(reason @ ImageFailure::RegistryUnreachable) if words.contains("429 Too Many") => Self::new(
+                reason,
+                "it limits the rate of pulls (429); log in with a pull secret, or use a mirror",
+            ),
             Some(reason) => Self::new(reason, cause_in(words)),
             None if words.contains(name) => Self::new(ImageFailure::PullFailed, cause_in(words)),
             None => Self::of_containerd(status),

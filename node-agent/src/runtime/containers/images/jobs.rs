@@ -173,6 +173,7 @@ fn record(
     (kind, reason): (EventType, &'static str),
     message: String,
 ) {
+    let message = if order.is_spare { format!("{message} (a spare image, for a failover)") } else { message };
     let object = format!("{}/{}-{}", order.app, order.service, job.index);
     let event = NewEvent { kind, reason, object_kind: "Replica", object, message };
     member.events.record_in(Namespace::new(order.namespace.as_str()).ok(), event);

@@ -91,6 +91,8 @@ struct Order {
     service: String,
     generation: u64,
     secrets: Vec<PullSecret>,
+    /// True if it is wanted only for a failover.
+    is_spare: bool,
 }
 
 /// Returns the name by which containerd knows an image. A digest makes the tag meaningless.
@@ -121,6 +123,8 @@ pub(crate) struct Images {
     job_added: Notify,
     catalog_changed: Notify,
     disk_was_full: Notify,
+    /// The time at which a sweep last removed an image.
+    swept_at: Mutex<Option<Instant>>,
 }
 
 impl Images {
@@ -144,6 +148,7 @@ impl Images {
             job_added: Notify::new(),
             catalog_changed: Notify::new(),
             disk_was_full: Notify::new(),
+            swept_at: Mutex::default(),
         }))
     }
 
@@ -172,6 +177,23 @@ impl Images {
         let lacks: Vec<Lack> =
             needs.images.iter().filter_map(|it| self.lack_of(replica, needs, it)).collect();
         lacks.into_iter().min().map(|(Lack::Failed(clause) | Lack::UnderWay(clause))| clause)
+    }
+
+    /// As [`Self::lack`], for images that only a failover would need. They are pulled while the disk is below its low
+    /// mark, and do not count as needed, so a sweep takes them first.
+    pub(crate) async fn lack_of_spare(&self, replica: &ReplicaId, mut needs: ImageNeeds) -> Option<String> {
+        needs.images.retain(|needed| {
+            let name = Reference::parse(&needed.image).as_ref().map_or_default(full_name);
+            !self.catalog.lock().has(&name)
+        });
+        let first = needs.images.first()?;
+        if first.policy() == PullPolicy::Never {
+            return Some(Failure::new(ImageFailure::ImageNotOnNode, "").clause(&first.image));
+        }
+        match self.check_room_for_spares().await {
+            Ok(()) => self.lack(replica, &needs),
+            Err(why) => Some(format!("keeps no spare images: {why}")),
+        }
     }
 
     /// Returns whether a copy could start here without a registry. It begins no pull.
@@ -212,6 +234,7 @@ impl Images {
             service: replica.service.to_string(),
             generation: needs.generation,
             secrets: needs.secrets.clone(),
+            is_spare: needs.is_spare,
         };
         let record = self.find(&order.name).map(|(_, record)| record);
         let has_digest = reference.digest.is_some();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::evidence::NewEvent;
@@ -22,6 +22,8 @@ use crate::guard::sandbox::Sandbox;
 
 /// Maximum interval between two looks at the disk, which copies fill too.
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// Time without spare images after a removal. A large one would otherwise be pulled and removed in turn.
+const SPARES_PAUSE: Duration = Duration::from_hours(24);
 
 /// The occasion of a sweep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,6 +81,19 @@ impl Images {
         Ok(())
     }
 
+    /// Fails if the disk has no room for spare images.
+    pub(super) async fn check_room_for_spares(&self) -> Result<(), String> {
+        if self.swept_at.lock().is_some_and(|at| at.elapsed() < SPARES_PAUSE) {
+            return Err("it has had to remove images within the last day".to_owned());
+        }
+        let disk = Disk::of(&self.folder_of_images().await?).map_err(|error| error.to_string())?;
+        let (used, mark) = (disk.used_percent(), self.settings.disk_low_percent);
+        if used >= u64::from(mark) {
+            return Err(format!("its disk is {used}% full, and --image-disk-low is {mark}%"));
+        }
+        Ok(())
+    }
+
     /// Tells the record which images the node's copies, the services and the jobs need.
     async fn note_needs(&self, member: &Member, now: BootTime) -> Result<(), String> {
         let state = self.state.clone();
@@ -125,6 +140,7 @@ impl Images {
             return Err(refusal(&status));
         }
         self.catalog.lock().is_unsaved = true;
+        *self.swept_at.lock() = Some(Instant::now());
         Ok(true)
     }
 

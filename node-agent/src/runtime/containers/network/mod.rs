@@ -10,7 +10,7 @@
 //! | `addresses` | the loopback addresses of channels and Services |
 //! | `names` | /etc/hosts and /etc/resolv.conf |
 //! | `subnet` | the range of addresses |
-//! | `check` | the check of `doctor` |
+//! | `check`, `trial` | the check of `doctor` |
 
 mod addresses;
 mod check;
@@ -21,11 +21,13 @@ mod plugins;
 mod programs;
 mod record;
 mod subnet;
+mod trial;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fs, io};
 
 use codeco_protocol::channels::FlowKind;
@@ -43,7 +45,7 @@ use crate::replica::RunningReplica;
 use crate::runtime::entrances::{EntranceSockets, Listeners, redirect_in_namespace};
 use crate::runtime::process::call_log::CopyId;
 pub(crate) use addresses::{AddressPlan, entrance_of};
-use firewall::{Firewall, Found};
+use firewall::{Firewall, Found, RuleError};
 use names::Names;
 pub(crate) use names::write_in_place;
 use plugins::Plugins;
@@ -56,6 +58,8 @@ const HOSTS_FILE: &str = "hosts";
 const RESOLVER_FILE: &str = "resolv.conf";
 /// Maximum number of networks that one call takes over or removes at a time.
 const CHANGES_MAX: usize = 8;
+/// The legacy backend of iptables announces no change, so the rules are polled.
+const RULES_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The sockets in a copy's network, by the address that the copy dials.
 type Entrances = BTreeMap<SocketAddrV4, EntranceSockets>;
@@ -195,9 +199,29 @@ impl Network {
             inherited.iter().map(|record| self.settle(record.clone(), listed)).collect();
         futures::stream::iter(settlements).buffer_unordered(CHANGES_MAX).collect::<()>().await;
         inherited.clear();
-        let has_copies = !self.attached.lock().is_empty();
-        if has_copies && let Err(why) = self.ensure_rules().await {
-            tracing::warn!(why, "the rules for the networks of containers are not in place");
+    }
+
+    /// Restores the rules whenever a reload of the machine's firewall has removed them. Never returns.
+    pub(crate) async fn maintain_rules(&self) {
+        let mut changed = self.subscribe();
+        let mut complete = None;
+        loop {
+            while self.attached.lock().is_empty() {
+                let _ = changed.changed().await;
+            }
+            // The listing is taken first, so a reload during the repair shows in the next one.
+            let listed = firewall::listing().await.ok();
+            if listed.is_none() || listed != complete {
+                self.firewall.distrust().await;
+                complete = match self.ensure_rules().await {
+                    Ok(()) => listed.filter(|listed| listed.len() >= firewall::RULES),
+                    Err(error) => {
+                        tracing::warn!(%error, "the firewall rules for containers cannot be restored");
+                        None
+                    }
+                };
+            }
+            tokio::time::sleep(RULES_CHECK_INTERVAL).await;
         }
     }
 
@@ -311,7 +335,7 @@ impl Network {
     }
 
     /// A reload of the machine's firewall removes the rules of host ports together with the agent's own.
-    async fn ensure_rules(&self) -> Result<(), String> {
+    async fn ensure_rules(&self) -> Result<(), RuleError> {
         if self.firewall.ensure().await? == Found::Complete {
             return Ok(());
         }
@@ -328,7 +352,7 @@ impl Network {
     async fn create(&self, workload: &Workload) -> Result<Record, String> {
         self.plugins.folder()?;
         self.check_subnet()?;
-        self.ensure_rules().await?;
+        self.ensure_rules().await.map_err(|error| format!("{error}; {}", error.remedy()))?;
         let stuck = self.stuck.lock().extract_if(.., |record| record.is_of(workload)).next();
         if let Some(record) = stuck
             && let Err(why) = self.tear_down(&record).await
@@ -351,7 +375,7 @@ impl Network {
         let (begun, networks) = (record.clone(), self.folder.clone());
         let make = move || begun.write(&networks).and_then(|()| namespace::create(&begun.namespace()));
         blocking("its namespace cannot be made", make).await?;
-        let link = self.plugins.connect(record).await?;
+        let link = self.plugins.connect(&record.id, &record.subnet).await?;
         self.free_host_ports(record).await?;
         self.plugins.open_host_ports(record, &link).await?;
         record.address = Some(link.address);
@@ -419,7 +443,7 @@ impl Network {
         if path.exists() {
             drop(self.host_ports_turn.lock().await);
             self.plugins.close_host_ports(record).await?;
-            self.plugins.disconnect(record).await?;
+            self.plugins.disconnect(&record.id, &record.subnet).await?;
             blocking("its namespace stays", move || namespace::remove(&path)).await?;
         }
         // A full disk may have kept the folder from being made.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use super::record::{Record, SHARED_FOLDER};
+use super::record::{Record, SHARED_FOLDER, namespace_of};
 use super::{namespace, programs};
 
 /// The folders of Debian's package, of Fedora's, and of the plugins' own releases.
@@ -61,13 +61,13 @@ impl Plugins {
         })
     }
 
-    pub(super) async fn connect(&self, record: &Record) -> Result<Link, String> {
-        let answer = self.call("ADD", "ptp", link_settings(record), record).await?;
+    pub(super) async fn connect(&self, id: &str, subnet: &str) -> Result<Link, String> {
+        let answer = self.call("ADD", "ptp", link_settings(subnet), id).await?;
         Link::read(answer).ok_or_else(|| "the CNI plugin ptp has named no address or no interface".to_owned())
     }
 
-    pub(super) async fn disconnect(&self, record: &Record) -> Result<(), String> {
-        self.call("DEL", "ptp", link_settings(record), record).await.map(drop)
+    pub(super) async fn disconnect(&self, id: &str, subnet: &str) -> Result<(), String> {
+        self.call("DEL", "ptp", link_settings(subnet), id).await.map(drop)
     }
 
     pub(super) async fn open_host_ports(&self, record: &Record, link: &Link) -> Result<(), String> {
@@ -91,7 +91,7 @@ impl Plugins {
         }
         settings["runtimeConfig"] = json!({ "portMappings": record.host_ports });
         let _turn = self.portmap_turn.lock().await;
-        self.call(operation, "portmap", settings, record).await.map(drop)
+        self.call(operation, "portmap", settings, &record.id).await.map(drop)
     }
 
     async fn call(
@@ -99,16 +99,16 @@ impl Plugins {
         operation: &str,
         plugin: &str,
         mut settings: Value,
-        record: &Record,
+        id: &str,
     ) -> Result<Value, String> {
         let folder = self.folder()?;
         settings["cniVersion"] = VERSION.into();
         settings["name"] = NETWORK_NAME.into();
         settings["type"] = plugin.into();
         // Without a namespace, `DEL` still frees the address. It fails for a path that is none.
-        let path = Some(record.namespace()).filter(|path| namespace::is_mounted(path)).unwrap_or_default();
+        let path = Some(namespace_of(id)).filter(|path| namespace::is_mounted(path)).unwrap_or_default();
         let mut command = programs::command(folder.join(plugin));
-        command.env("CNI_COMMAND", operation).env("CNI_CONTAINERID", &record.id).env("CNI_NETNS", path);
+        command.env("CNI_COMMAND", operation).env("CNI_CONTAINERID", id).env("CNI_NETNS", path);
         command.env("CNI_IFNAME", "eth0").env("CNI_PATH", folder);
         let output = programs::run(&mut command, settings.to_string().as_bytes()).await;
         let output = output.map_err(|error| format!("the CNI plugin {plugin} does not run: {error}"))?;
@@ -122,12 +122,12 @@ impl Plugins {
     }
 }
 
-fn link_settings(record: &Record) -> Value {
+fn link_settings(subnet: &str) -> Value {
     json!({
         "ipam": {
             "type": "host-local",
             "dataDir": Path::new(SHARED_FOLDER).join("addresses"),
-            "ranges": [[{ "subnet": record.subnet }]],
+            "ranges": [[{ "subnet": subnet }]],
             "routes": [{ "dst": "0.0.0.0/0" }],
         },
     })

@@ -21,6 +21,11 @@ use crate::guard::replica_label;
 pub(super) const SHARED_FOLDER: &str = "/run/codeco-networks";
 const FILE: &str = "record.json";
 
+/// Returns the place at which the namespace of the network `id` is mounted.
+pub(super) fn namespace_of(id: &str) -> PathBuf {
+    Path::new(SHARED_FOLDER).join(id)
+}
+
 /// A host port, in the form of CNI's capability `portMappings` (CONVENTIONS.md).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct HostPort {
@@ -136,7 +141,7 @@ impl Record {
 
     /// Returns the place of the namespace's mount.
     pub(super) fn namespace(&self) -> PathBuf {
-        Path::new(SHARED_FOLDER).join(&self.id)
+        namespace_of(&self.id)
     }
 
     pub(super) fn is_of(&self, workload: &Workload) -> bool {

@@ -8,8 +8,8 @@ use prost::Message as _;
 use ureq::http::{Response, Uri};
 
 use super::otlp::{ExportTraceServiceResponse, RpcStatus};
-use crate::http::client::{self, Proxy};
 use crate::http::headers;
+use crate::http::{client, trust};
 use crate::monitoring::authorities;
 use crate::process::ConfigError;
 
@@ -32,8 +32,6 @@ pub struct ReceiverFiles {
     pub ca: Option<PathBuf>,
     /// Headers, as one `NAME: VALUE` a line.
     pub headers: Option<PathBuf>,
-    /// Further authorities as PEM, trusted while the environment names a proxy.
-    pub proxy_ca: Option<PathBuf>,
 }
 
 /// The server to which a member sends its spans.
@@ -107,19 +105,15 @@ impl Receiver {
 
     fn agent(&self, deadline: Duration) -> Result<ureq::Agent, String> {
         let is_tls = self.url.get(..5).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https"));
-        let mut roots = match &self.files.ca {
+        let roots = match &self.files.ca {
             _ if !is_tls => Vec::new(),
             Some(path) => authorities(path)?,
-            None => rustls_native_certs::load_native_certs().certs,
+            None => trust::system_roots().to_vec(),
         };
-        if let Some(path) = self.files.proxy_ca.as_ref().filter(|_| ureq::Proxy::try_from_env().is_some()) {
-            roots.extend(authorities(path)?);
-        }
         if is_tls && roots.is_empty() {
             return Err("no authority is known: name a PEM file with --otlp-ca".to_owned());
         }
-        let config = client::config(deadline, Proxy::FromEnvironment).tls_config(client::trusting(&roots));
-        Ok(config.user_agent(concat!("codeco/", env!("CARGO_PKG_VERSION"))).build().new_agent())
+        client::outgoing(client::config(deadline), &self.url, &roots).map_err(|error| error.to_string())
     }
 }
 
