@@ -26,7 +26,7 @@ pub(crate) fn missing_mosquitto() -> Option<String> {
 pub struct Mosquitto {
     /// The listener that takes anybody, without TLS.
     pub open: SocketAddr,
-    /// The listener that demands TLS and the password.
+    /// The listener that demands TLS, the client certificate and the password.
     pub guarded: SocketAddr,
     /// Its certificate as PEM, which is its own authority.
     pub certificate: String,
@@ -49,13 +49,15 @@ impl Mosquitto {
         let config = format!(
             "user root\nper_listener_settings true\nlog_type all\n\
              listener {} {ip}\nallow_anonymous true\n\
-             listener {} {ip}\npassword_file {at}/passwords\ncertfile {at}/own.crt\nkeyfile {at}/own.key\n",
+             listener {} {ip}\npassword_file {at}/passwords\ncertfile {at}/own.crt\nkeyfile {at}/own.key\n\
+             require_certificate true\ncafile {at}/client.crt\n",
             open.port(),
             guarded.port()
         );
         std::fs::create_dir_all(folder).expect("a folder");
         for (name, text) in [
             ("mosquitto.conf", config),
+            ("client.crt", Self::client_files()[0].clone()),
             ("own.crt", own.cert.pem()),
             ("own.key", own.signing_key.serialize_pem()),
             ("passwords", format!("{user}:{password}\n")),
@@ -68,6 +70,16 @@ impl Mosquitto {
             Self { open, guarded, certificate: own.cert.pem(), folder: folder.to_owned(), process: None };
         broker.restart();
         broker
+    }
+
+    /// Returns the certificate and the key of the client that every broker accepts, as PEM.
+    #[must_use]
+    pub fn client_files() -> &'static [String; 2] {
+        static FILES: std::sync::LazyLock<[String; 2]> = std::sync::LazyLock::new(|| {
+            let client = rcgen::generate_simple_self_signed(["client".to_owned()]).expect("a certificate");
+            [client.cert.pem(), client.signing_key.serialize_pem()]
+        });
+        &FILES
     }
 
     /// Kills the broker.

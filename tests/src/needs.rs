@@ -128,6 +128,10 @@ pub static MACHINES: Need = Need { missing: missing_for_machines, prepare: || St
 pub static MACHINES_AND_SERVERS: Need =
     Need { missing: missing_for_servers, prepare: || Stock::Servers.make() };
 
+/// Those, and libfaketime.
+pub static MACHINES_AND_FAKETIME: Need =
+    Need { missing: || missing_for_servers().or_else(missing_faketime), prepare: || Stock::Servers.make() };
+
 /// Those, and several real nodes in one cluster.
 pub static MACHINES_AND_BED: Need = Need {
     missing: || (BED.missing)().or_else(missing_for_servers),

@@ -6,6 +6,7 @@ mod acknowledged;
 mod addresses;
 mod adoption;
 mod attacker;
+mod backup;
 mod brake;
 mod carbon;
 mod changes;
@@ -113,9 +114,12 @@ fn main() -> ExitCode {
             kubernetes_bed::shared_cluster::STORIES,
             kubernetes_bed::stateful::STORIES,
             kubernetes_bed::STORIES,
+            backup::STORIES,
+            containers::accidents::STORIES,
             containers::baseline::STORIES,
             containers::both_kinds::STORIES,
             containers::cost::STORIES,
+            containers::fit::STORIES,
             containers::guide::STORIES,
             containers::load::STORIES,
             containers::network::STORIES,

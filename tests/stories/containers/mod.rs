@@ -7,6 +7,8 @@
 //! | `both_kinds` | the same manifest on Kubernetes, and split over both kinds of cluster |
 //! | `network` | names, ports and strangers |
 //! | `outages` | reboots without registry and hub, and `fence` while containerd hangs |
+//! | `accidents` | seeded power cuts, wrong clocks, new addresses, full disks, firewall reloads and lost uplinks |
+//! | `fit` | what `setup` gives a node, the trials of `doctor`, and a failover without the registry |
 //! | `pod_spec` | users, volumes, rights, hooks, init containers and limits of storage; the walls of `baseline` |
 //! | `prompt` | `psql` to a site behind NAT |
 //! | `pulls` | images that cannot be pulled, and the removal of unused ones |
@@ -19,9 +21,11 @@
 //! The machines differ from real ones in three ways. A stand-in for `systemctl` runs the real units. Images
 //! have their usual names, but are built from the host's Debian files. A power failure keeps the page cache.
 
+pub(crate) mod accidents;
 pub(crate) mod baseline;
 pub(crate) mod both_kinds;
 pub(crate) mod cost;
+pub(crate) mod fit;
 pub(crate) mod guide;
 pub(crate) mod load;
 pub(crate) mod network;
@@ -71,6 +75,28 @@ fn await_node(machines: &Machines, machine: &str, runtime: &str, lines: &[&str])
         let nodes = machines.listed("nodes").map_err(|error| error.to_string())?;
         let is_ready = nodes.iter().any(|node| node["name"] == machine && node["ready"] == true);
         if is_ready { Ok(()) } else { Err(format!("{nodes:?}")) }
+    });
+}
+
+/// Joins a machine to the cluster `edge-1` at the hub of the machine `hub`, as an operator does.
+fn set_up_node(machines: &Machines, machine: &str, token: &str, options: &str) {
+    machines.bed(&["install", machine]).unwrap();
+    let hub = machines.address("hub", 7300).unwrap();
+    machines.run(machine, &format!("CODECO_JOIN={token} codeco setup node --hub {hub} {options}")).unwrap();
+}
+
+/// Returns a token with which `count` nodes form the cluster `edge-1`.
+fn site_token(machines: &Machines, count: usize) -> String {
+    let create = ["token", "create", "--cluster", "edge-1", "--founds", "--nodes", &count.to_string()];
+    machines.codeco(&create).unwrap().trim().to_owned()
+}
+
+/// Waits until the hub has `count` ready nodes.
+fn await_ready_nodes(machines: &Machines, count: usize) {
+    until(&format!("{count} ready nodes"), || {
+        let nodes = machines.listed("nodes").map_err(|error| error.to_string())?;
+        let ready = nodes.iter().filter(|node| node["ready"] == true).count();
+        if ready == count { Ok(()) } else { Err(format!("{nodes:?}")) }
     });
 }
 

@@ -57,7 +57,9 @@ fn write_credentials(root: &Path, brokers: &[Mosquitto; 2], password: &str) {
     let folder = root.join("plant");
     std::fs::create_dir_all(&folder).unwrap();
     let authorities = brokers.each_ref().map(|broker| broker.certificate.as_str()).concat();
-    for (name, text) in [("username", "watcher"), ("password", password), ("ca.crt", &authorities)] {
+    let [certificate, key] = Mosquitto::client_files().each_ref().map(String::as_str);
+    let login = [("username", "watcher"), ("password", password), ("tls.crt", certificate), ("tls.key", key)];
+    for (name, text) in login.into_iter().chain([("ca.crt", authorities.as_str())]) {
         std::fs::write(folder.join(name), format!("{text}\n")).unwrap();
     }
 }
