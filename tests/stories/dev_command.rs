@@ -12,7 +12,7 @@ use std::sync::mpsc::{Receiver, channel};
 use crate::console_server::Page;
 use crate::stage::{codeco, until, workspace};
 use codeco_console::local;
-use codeco_tests::{PRIVATE_NETWORKS, PYTHON, Story, story};
+use codeco_tests::{KUBERNETES, PRIVATE_NETWORKS, PYTHON, Story, story};
 use codeco_tests::{WAIT_TIMEOUT, program};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -25,6 +25,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(commands_of_the_pages_make_work_follow_its_sources, members: 5),
     story!(time_lapse_parts_two_peaks_and_makes_room_for_waiting_replicas, members: 4),
     story!(dev_names_a_damaged_journal_and_runs_once_it_is_moved_away, members: 2),
+    story!(dev_runs_the_demo_as_pods_without_kwok, members: 8).needs(&KUBERNETES),
     story!(hub_runs_although_its_log_cannot_be_written, members: 1),
 ];
 
@@ -616,4 +617,16 @@ fn hub_runs_although_its_log_cannot_be_written() {
     let full_disk = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
     let status = hub.stderr(full_disk).status().unwrap();
     assert!(status.success(), "{status}");
+}
+
+fn dev_runs_the_demo_as_pods_without_kwok() {
+    let folder = codeco_tests::folder("dev-").unwrap();
+    let mut dev = Command::new(program());
+    dev.args(["dev", "--kubernetes", "--once", "--clusters", "2", "--nodes", "2", "--state"])
+        .arg(folder.path());
+    let output = dev.env("CODECO_CONFIG", folder.path().join("contexts.yaml")).output().unwrap();
+    let said =
+        [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).concat();
+    assert!(output.status.success() && said.contains("3 Kubernetes clusters ready"), "{said}");
+    wait_until_no_process_is_left(folder.path());
 }

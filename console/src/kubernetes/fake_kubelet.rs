@@ -61,7 +61,7 @@ async fn heartbeat(client: &Client) -> Result<(), kube::Error> {
     for node in nodes.list(&ListParams::default()).await? {
         let name = node.name_any();
         let spec = json!({ "holderIdentity": name, "renewTime": format!("{:.6}", k8s_openapi::jiff::Timestamp::now()) });
-        let lease = json!({ "apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "spec": spec });
+        let lease = json!({ "apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": { "name": name }, "spec": spec });
         leases.patch(&name, &PatchParams::apply("codeco-dev").force(), &Patch::Apply(lease)).await?;
         if !is_ready(&json!(node.status)) {
             let status = json!({ "status": { "conditions": [holding("Ready")] } });
