@@ -1221,7 +1221,7 @@ export type AttentionCause =
    */
   | "NodesDown"
   /**
-   * Nodes answer, but take no work.
+   * Nodes answer, but take no work or report a problem of their machine.
    */
   | "NodesNotReady"
   /**
