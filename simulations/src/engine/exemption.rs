@@ -25,6 +25,9 @@ pub(crate) enum Exemption {
     GivenUp,
     /// The copy has `coldStart: alone`, and its cluster was declared lost. It starts without asking its home.
     StartsAlone,
+    /// The copy needs no lease, and an operator has declared its node or its cluster gone for good. It starts again if
+    /// the machine does, because the node cannot tell that from a boot without an uplink.
+    DeclaredGoneAndBack,
     /// An operator has declared the copy's cluster lost, or its node gone, although it was running.
     FalseDeclaration,
     /// An operator has restored an older disk, or made a node with an older journal the only voter, and no member that

@@ -349,6 +349,7 @@ impl World {
                 &[Fate::FalselyDeclaredLost],
             );
         }
+        self.shared.oracles.history.note_declared_lost(self.now, self.hosts_of(cluster));
         self.command_all_homes(|home, now, out| _ = home.cluster_lost(now, &name, out))?;
         self.log.line(self.now, format_args!("operator says {name} is lost"));
         Ok(())

@@ -82,6 +82,8 @@ pub(crate) struct History {
     /// The last time at which a leader gave each node up, and at which an operator declared it gone.
     given_up_at: BTreeMap<usize, u64>,
     gone_at: BTreeMap<usize, u64>,
+    /// The last time at which an operator declared each node's cluster lost.
+    declared_lost_at: BTreeMap<usize, u64>,
     /// The end of each node's latest drain; `u64::MAX` while that lasts.
     node_drained_until: BTreeMap<usize, u64>,
     /// The same for each cluster, by home.
@@ -274,6 +276,10 @@ impl History {
         self.gone_at.insert(host, now);
     }
 
+    pub(crate) fn note_declared_lost(&mut self, now: u64, hosts: impl Iterator<Item = usize>) {
+        self.declared_lost_at.extend(hosts.map(|host| (host, now)));
+    }
+
     /// Forgets all assignments of a replica, and what has happened to the `current` one, except that it was kept.
     pub(super) fn restart_assignments(&mut self, replica: &ReplicaId, current: Option<MandateId>) {
         let assignments = self.assignments.entry(replica.clone()).or_default();
@@ -373,6 +379,13 @@ impl History {
 
     pub(super) fn is_declared_gone(&self, host: usize, copy: &Workload) -> bool {
         self.was_placed_by(copy, self.gone_at.get(&host).copied())
+    }
+
+    /// Returns `true` if a copy needs no lease, and an operator has since declared its node or its cluster gone.
+    pub(crate) fn is_disowned_without_lease(&self, copy: &Workload) -> bool {
+        let host = self.copy(&copy.replica, copy.token).and_then(|it| it.host);
+        let declared_at = host.and_then(|host| self.gone_at.get(&host).max(self.declared_lost_at.get(&host)));
+        copy.spec.is_lease_free(copy.token) && self.was_placed_by(copy, declared_at.copied())
     }
 
     /// Returns `true` if a copy's leader may have heard of a drain of its node since it placed it.

@@ -50,6 +50,7 @@ impl<S: Scene> Evidence<'_, S> {
         let may_change_home = self.scene.draws_manifests() || copy.spec.partition != PartitionPolicy::Fence;
         Exemption::StartsAlone
             .when(copy.spec.settings.cold_start == ColdStart::Alone && is(Fate::Lost))
+            .or(Exemption::DeclaredGoneAndBack.when(self.history.is_disowned_without_lease(copy)))
             .or(Exemption::FalseDeclaration.when(is(Fate::FalselyDeclaredLost)))
             .or(Exemption::TwoHomes.when(may_change_home).and(self.ownership.exemption(&copy.replica)))
     }
@@ -155,8 +156,10 @@ impl Single {
             if other.replica == copy.replica && scene.cluster_of(*other_host) == scene.cluster_of(host) {
                 // Whatever the homes decide, a leader answers for its own cluster. No lease stops an `autonomous` copy.
                 let is_unleased = other.spec.partition == PartitionPolicy::Autonomous;
+                let is_disowned = [copy, other].iter().any(|it| history.is_disowned_without_lease(it));
                 return Exemption::FalseDeclaration
-                    .when(is_unleased && history.is_declared_gone(*other_host, other));
+                    .when(is_unleased && history.is_declared_gone(*other_host, other))
+                    .or(Exemption::DeclaredGoneAndBack.when(is_disowned));
             }
             let is_unknown = other.replica.app != copy.replica.app && !scene.do_homes_reach_all_clusters();
             evidence

@@ -246,6 +246,7 @@ impl World {
             }
         }
         let name = self.clusters[cluster].name.clone();
+        self.shared.oracles.history.note_declared_lost(self.now, self.hosts_of(cluster));
         self.counts.lost_sites += u64::from(self.home.home.is_some());
         self.command_home(FIRST_HOME, |home, now, out| home.cluster_lost(now, &name, out)).map(drop)
     }

@@ -304,6 +304,7 @@ impl World {
             let exemption = Exemption::RestoredDisk
                 .when(self.chores.disk_restored)
                 .or(Exemption::StartsAlone.when(starts_alone))
+                .or(Exemption::DeclaredGoneAndBack.when(oracles.history.is_disowned_without_lease(copy)))
                 .or(oracles.ownership.exemption(replica));
             self.counts.handed_over += u64::from(spec.checkpoint.as_ref().is_some_and(|it| it.fresh));
             self.checkpoints.check_checkpoint(replica, *token, spec.checkpoint.as_ref(), exemption)?;

@@ -89,6 +89,7 @@ impl World {
                 return self.obey_drain(host, DrainOrder { cluster: name.to_string(), is_drained, at_ms: 0 });
             }
             HomeOrder::Lost => {
+                self.shared.oracles.history.note_declared_lost(self.now, self.hosts_of(cluster));
                 self.shared.oracles.data.note_lost(self.hosts_of(cluster));
                 self.command_home(host, |home, now, out| _ = home.cluster_lost(now, &name, out))?
             }
