@@ -16,6 +16,7 @@ use crate::stage::{Stage, scripts, until};
 pub(crate) const STORIES: &[Story] = &[
     story!(fleet_works_without_its_hub_and_an_empty_hub_relearns_the_state, members: 5).on_every_change(),
     story!(without_a_hub_every_site_is_asked_or_shown_as_unknown, members: 5),
+    story!(node_that_restarts_alone_names_its_replica_and_serves_its_log, members: 4),
 ];
 
 /// The agent that answers in the hub's place. It does not lead, so it has no connection to the other cluster.
@@ -211,4 +212,38 @@ fn without_a_hub_every_site_is_asked_or_shown_as_unknown() {
         let is_dead = |node: &Value| node["status"] == "Unknown" && node["lead"] == false;
         if !nodes.is_empty() && nodes.iter().all(is_dead) { Ok(()) } else { Err(format!("{nodes:#?}")) }
     });
+}
+
+fn node_that_restarts_alone_names_its_replica_and_serves_its_log() {
+    let mut stage = Stage::new(1, 3, RuntimeKind::Process);
+    stage.clusters_ready();
+    let script = "echo hello; exec sleep 1000";
+    stage.apply_and_wait(&scripts("shop", &[("web", script, json!({}))], &json!({"each": "node"})));
+    for agent in 0..3 {
+        until("the agent to take the token", || {
+            let output = stage.run_at(agent, &["get", "replicas"]);
+            if output.stdout.contains(" Running ") { Ok(()) } else { Err(output.stderr) }
+        });
+    }
+    stage.fleet.kill_hub();
+    (0..3).for_each(|agent| stage.fleet.kill_agent(agent));
+
+    // Two of the nodes are standbys, and list the application.
+    let mut unlisted = Vec::new();
+    for agent in 0..3 {
+        stage.fleet.start_agent(agent).unwrap();
+        let warning = until("the agent to mention the application", || {
+            let output = stage.run_at(agent, &["get", "apps"]);
+            let is_mentioned = output.stdout.contains("shop") || output.stderr.contains("shop");
+            if is_mentioned { Ok(output.stderr) } else { Err(output.stdout + &output.stderr) }
+        });
+        if let Some((_, rest)) = warning.split_once("this node also runs ") {
+            let replica = rest.split(',').next().unwrap();
+            assert!(stage.run_at(agent, &["logs", replica]).ok().contains("hello"));
+            assert_eq!(stage.run_at(agent, &["exec", replica, "--", "echo", "inside"]).ok(), "inside\n");
+            unlisted.push(agent);
+        }
+        stage.fleet.kill_agent(agent);
+    }
+    assert!(!unlisted.is_empty());
 }

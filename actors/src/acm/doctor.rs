@@ -288,7 +288,7 @@ pub async fn udp(check: &str, address: SocketAddr, within: Duration) -> CheckVie
                     format!("start the hub or agent at {address}, or correct the address")
                 }
                 ReachError::Unanswered { .. } => format!(
-                    "allow UDP to {address} and its answers back in every firewall between; TCP alone is not enough"
+                    "check that its machine is on, and allow UDP to {address} and its answers back in every firewall between; TCP alone is not enough"
                 ),
                 ReachError::Local(_) => "check this machine's network interfaces and routes".to_owned(),
             };
@@ -425,7 +425,10 @@ fn disk_free(state: &Path) -> CheckView {
                 _ => Verdict::Ok,
             };
             CheckView::new("disk", verdict, method, format!("{} of {} free", Bytes(free), Bytes(total)))
-                .with_fix("free some space: a member whose journal cannot grow takes no work")
+                .with_fix(format!(
+                    "keep at least {} free: a member whose journal cannot grow takes no work",
+                    Bytes(DISK_LOW.0)
+                ))
         }
     }
 }

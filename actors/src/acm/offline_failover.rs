@@ -19,8 +19,12 @@ pub(super) async fn check(member: &Member) -> Option<CheckView> {
 fn check_of(lead: &Lead) -> Option<CheckView> {
     let (mut held, mut lacking) = (BTreeSet::new(), BTreeSet::new());
     for (replica, mandate) in lead.mandates() {
-        let Some((node, state)) = lead.spare_of(replica) else { continue };
         let service = format!("{}/{}/{}", mandate.spec.namespace, mandate.spec.app, replica.service);
+        if lead.awaits_spare(replica) {
+            lacking.insert(format!("{service} (no second node has been asked yet)"));
+            continue;
+        }
+        let Some((node, state)) = lead.spare_of(replica) else { continue };
         match state {
             SpareState::Held => held.insert(service),
             SpareState::Asked => {

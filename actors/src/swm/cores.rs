@@ -304,7 +304,7 @@ fn ledger_note(member: &Member, note: LedgerNote) -> NewEvent {
         LedgerNote::LeaseEnded => (
             EventType::Warning,
             "LeaseEnded",
-            "the node has lost contact with its cluster's leader, so it has stopped any replicas that must never run twice (partitionPolicy: fence) until contact returns; check the cluster's other nodes and their network"
+            "the node has lost contact with its cluster's leader, so until contact returns it has stopped any replicas that could otherwise run twice (partitionPolicy: fence); those that their data binds to a Linux node keep running; check the cluster's other nodes and their network"
                 .into(),
         ),
     };
@@ -465,7 +465,11 @@ fn elector_note(member: &Member, cluster: &ClusterName, note: ElectorNote) -> Ne
     let name = |id: MemberId| {
         let view = member.shared_state.view(id).and_then(|view| view.member().map(|fact| fact.name.clone()));
         view.unwrap_or_else(|| {
-            if id == member.shared_state.own.id { member.name.clone() } else { id.to_string() }
+            if id == member.shared_state.own.id {
+                member.name.clone()
+            } else {
+                format!("the node with id {id}")
+            }
         })
     };
     let voters = |electorate: &Electorate| {

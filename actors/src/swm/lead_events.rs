@@ -107,7 +107,7 @@ pub(super) fn record_lead_note(member: &Arc<Member>, cluster: &ClusterName, note
             Normal,
             "Revoked",
             &replica,
-            format!("the copy on node {node} is stopped: another one took its place"),
+            format!("the copy on node {node} is stopped, because it was replaced or is no longer wanted"),
         ),
         LeadNote::Adopted(replica, node, _) => replica_event(
             Normal,

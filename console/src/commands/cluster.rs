@@ -14,7 +14,7 @@ pub(crate) enum ClusterCommand {
     /// Declare a cluster lost, so that its replicas can start elsewhere immediately.
     ///
     /// Every home is told, and a warning names each that does not respond. Use it only if nothing runs in the cluster any
-    /// more; otherwise replicas can run twice.
+    /// more, and keep its nodes off; otherwise replicas can run twice.
     Lost {
         /// Name of the cluster.
         cluster: String,

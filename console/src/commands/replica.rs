@@ -7,7 +7,7 @@ use codeco_protocol::ids::ServiceName;
 
 use super::NamespaceArg;
 use crate::client::Client;
-use crate::failure::Failure;
+use crate::failure::{ExitClass, Failure};
 use crate::object::{Kind, name_of};
 
 /// Arguments that name one replica and its namespace.
@@ -26,16 +26,28 @@ impl ReplicaArg {
         Self { object, namespace }
     }
 
+    fn filter_for(&self, reading: &Reading) -> Result<Filter, Failure> {
+        let named = reading.namespace.clone().map(|namespace| NamespaceArg { namespace });
+        named.as_ref().unwrap_or(&self.namespace).filter(Some(&reading.app))
+    }
+
+    /// Takes a full name as it is written, if the list of applications is incomplete. An agent that is cut off may run a
+    /// replica whose application it cannot list.
+    fn find_unlisted(&self, client: &Client) -> Option<ReplicaName> {
+        let reading = readings_of(&self.object).ok()?.pop()?;
+        let (service, index) = reading.replica.as_ref()?.rsplit_once('-')?;
+        let filter = self.filter_for(&reading).ok()?;
+        client.list::<AppView>("apps", &filter).ok()?.warnings.first()?;
+        Some((filter.namespace?, filter.app?, service.parse().ok()?, index.parse().ok()?))
+    }
+
     /// Returns the application, and the word that names its replica.
     fn find_app(&self, client: &Client) -> Result<(AppView, Option<String>), Failure> {
         let readings = readings_of(&self.object)?;
-        for Reading { namespace, app, replica } in &readings {
-            let namespace = namespace
-                .clone()
-                .map_or_else(|| self.namespace.clone(), |namespace| NamespaceArg { namespace });
-            let apps = client.list::<AppView>("apps", &namespace.filter(Some(app))?)?.items;
-            if let Some(found) = apps.into_iter().find(|found| found.name.as_str() == app) {
-                return Ok((found, replica.clone()));
+        for reading in &readings {
+            let apps = client.list::<AppView>("apps", &self.filter_for(reading)?)?.items;
+            if let Some(found) = apps.into_iter().find(|found| found.name.as_str() == reading.app) {
+                return Ok((found, reading.replica.clone()));
             }
         }
         let last = readings.last();
@@ -88,7 +100,12 @@ impl ReplicaArg {
 
     /// Looks up the application, and returns the replica's namespace, application, service and index.
     pub(super) fn find(&self, client: &Client) -> Result<ReplicaName, Failure> {
-        let (app, replica) = self.find_app(client)?;
+        let (app, replica) = match self.find_app(client) {
+            Err(failure) if failure.class == ExitClass::NotFound => {
+                return self.find_unlisted(client).ok_or(failure);
+            }
+            found => found?,
+        };
         let name = &app.name;
         let services: Vec<&ServiceName> = app.services.iter().map(|service| &service.name).collect();
         let replica = match (replica, services.as_slice()) {

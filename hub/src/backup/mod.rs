@@ -83,7 +83,8 @@ impl Folders {
 pub enum BackupCommand {
     /// Write the hub's state to a file. Run it on the hub's machine; the hub may be running.
     ///
-    /// The file holds the key of the certificate authority and propagated Secrets, so protect it.
+    /// The file holds the key of the certificate authority and propagated Secrets, so protect it. An existing file is
+    /// replaced only by a complete backup.
     Backup(BackupArgs),
     /// Replace the hub's state with a backup. Run it on the hub's machine; a running hub restarts by itself.
     ///
@@ -152,7 +153,10 @@ impl BackupCommand {
                     )?;
                 }
                 let replaced = folders.state.join(swap::REPLACED);
-                Ok(format!("restored the hub's state; the replaced one is in {}*", replaced.display()))
+                Ok(format!(
+                    "restored the hub's state; the replaced one is in the newest folder named {}TIME",
+                    replaced.display()
+                ))
             }
         }
     }

@@ -248,17 +248,20 @@ impl AgentInspector {
         self.member.fact().lead == Some(member.id)
     }
 
-    /// Asks the lead in this process to forget a node.
+    /// Asks the lead in this process to forget a node. Answers with the replicas that may run there without a lease.
     async fn unenrol(&self, node: MemberId, forced: bool) -> Result<Vec<u8>, String> {
         let reply = ask(&self.elector, move |elector, now, out| {
-            elector.command(now, out, |lead, now, out| lead.forget(now, node, forced, out))
+            elector.command(now, out, |lead, now, out| {
+                let lease_free = lead.lease_free_replicas_on(node);
+                lead.forget(now, node, forced, out).map(|()| lease_free)
+            })
         });
         // The three errors, in order: no reply, this node is not the lead, and the lead's refusal.
         reply
             .await
             .map_err(|e| format!("it is not known whether the request took effect: {e}"))?
             .ok_or("this node is not its cluster's leader")?
-            .map(|()| Vec::new())
+            .map(|lease_free| lease_free.join(", ").into_bytes())
             .map_err(|e| e.to_string())
     }
 

@@ -228,11 +228,42 @@ impl MemberFleet {
                 warnings.push(format!("node {name}: {why}: the applications that it holds may be missing"));
             }
         }
+        let is_unlisted = |uid: AppUid| Some(uid) > window.after && uid <= last && !found.contains_key(&uid);
+        warnings.extend(self.warn_of_unlisted(filter, &answered, is_unlisted));
         // An unknown cluster may be the home of others, but not of one that was found by its name.
         if found.is_empty() || filter.app.is_none() || filter.namespace.is_none() {
             warnings.extend(survey.warnings(None));
         }
         Ok((found.into_values().map(|(snapshot, _)| snapshot).collect(), warnings))
+    }
+
+    /// Returns a warning if this node runs replicas of applications that nobody has listed, as after a boot without its
+    /// neighbours and its uplink.
+    fn warn_of_unlisted(
+        &self,
+        filter: &Filter,
+        answered: &BTreeSet<MemberId>,
+        is_unlisted: impl Fn(AppUid) -> bool,
+    ) -> Option<String> {
+        let own_view = self.member.shared_state.own_view(boot_now());
+        let unlisted = own_view.replicas().filter(|copy| {
+            is_unlisted(copy.replica.app)
+                && !answered.contains(&copy.token.epoch.owner)
+                && filter.includes_app(&copy.namespace, &copy.app)
+        });
+        let names: Vec<String> = unlisted
+            .map(|copy| {
+                format!("{}/{}/{}-{}", copy.namespace, copy.app, copy.replica.service, copy.replica.index)
+            })
+            .take(WARNED_APPS_MAX)
+            .collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "this node also runs {}, not shown because no hub or agent that knows the app is reachable; `codeco logs` \
+                 and `codeco exec` accept such a name",
+                names.join(", ")
+            )
+        })
     }
 
     /// Returns the matching nodes other than this member that may be asked for `request`. The warnings name the

@@ -44,7 +44,7 @@ impl MemberFleet {
 
     /// Removes a node: first from the lead's journal ("unenrolling" it), then from every reachable member.
     /// With `forced`, the operator asserts that none of its copies still runs. Returns a warning for each
-    /// member that was not told.
+    /// member that was not told, and for the copies that no lease stops.
     pub(super) async fn forget(
         &self,
         cluster: &ClusterName,
@@ -74,8 +74,8 @@ impl MemberFleet {
             let why = format!("no leader of cluster {cluster} is known");
             refused(why, "ask again when `codeco get clusters` shows a leader; nothing was changed")
         })?;
-        match self.inspect_node(lead, InspectRequest::Unenrol { node: id, forced }).await {
-            Ok(_) => {}
+        let lease_free = match self.inspect_node(lead, InspectRequest::Unenrol { node: id, forced }).await {
+            Ok(replicas) => replicas,
             Err(InspectError::Refused(why)) => {
                 let next = if forced {
                     "nothing was changed"
@@ -91,8 +91,15 @@ impl MemberFleet {
                 let message = format!("the leader of cluster {cluster} {why}");
                 return Err(error(503, codes::NODE_UNREACHABLE, object, message, next));
             }
-        }
+        };
         let mut warnings = Vec::from_iter(self.revoke_forgotten(id, &name));
+        if !lease_free.is_empty() {
+            warnings.push(format!(
+                "keep node {name} switched off: whenever it is on and does not reach the fleet, it runs {} beside any \
+                 replacement, which starts without that node's data",
+                String::from_utf8_lossy(&lease_free)
+            ));
+        }
         let others = self.nodes_now(&filter).into_iter().filter(|other| other.id != id);
         for other in others {
             if let Err(why) = self.inspect_node(other.id, InspectRequest::Forget(id)).await {

@@ -47,6 +47,15 @@ impl Mandate {
 }
 
 impl Lead {
+    /// Returns the replicas, as `NAMESPACE/APP/SERVICE-INDEX`, that may run on `node` without a lease.
+    #[must_use]
+    pub fn lease_free_replicas_on(&self, node: NodeId) -> Vec<String> {
+        let on_node = self.mandates().filter(|(_, m)| m.lease_free.is_some_and(|copy| copy.node == node));
+        on_node
+            .map(|(id, m)| format!("{}/{}/{}-{}", m.spec.namespace, m.spec.app, id.service, id.index))
+            .collect()
+    }
+
     /// Journals the copy of an attempt as lease-free, if it may be. Call it before the first Commit.
     pub(super) fn free_from_lease(
         &mut self,

@@ -94,6 +94,16 @@ impl Lead {
         Some((spare.node?, &spare.state))
     }
 
+    /// Returns `true` if a replica could move, and no node has yet been chosen for its present images.
+    #[must_use]
+    pub fn awaits_spare(&self, replica: &ReplicaId) -> bool {
+        let Some(m) = self.mandates.get(replica) else { return false };
+        let spare = self.spare_images.spares.get(&service_of(replica));
+        movable_from(m).is_some_and(|node| self.can_pull(node))
+            && spare.is_none_or(|spare| spare.generation < m.spec.generation)
+            && self.has_two_pulling_nodes()
+    }
+
     /// Chooses and asks the spare nodes that are due.
     pub(super) fn ask_for_spare_images(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         if now < self.spare_images.next_round {
@@ -142,10 +152,14 @@ impl Lead {
         self.members.get(&node).is_some_and(|member| !member.lost && member.has_label(PULLING_NODE))
     }
 
+    fn has_two_pulling_nodes(&self) -> bool {
+        self.members.keys().filter(|node| self.can_pull(**node)).nth(1).is_some()
+    }
+
     /// Returns the running replicas of each movable service, with their nodes.
     fn movable_services(&self) -> BTreeMap<Service, Vec<(ReplicaId, NodeId)>> {
         let mut services = BTreeMap::<_, Vec<_>>::new();
-        if self.members.keys().filter(|node| self.can_pull(**node)).count() < 2 {
+        if !self.has_two_pulling_nodes() {
             return services;
         }
         for (replica, m) in self.mandates() {

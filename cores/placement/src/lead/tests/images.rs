@@ -268,6 +268,8 @@ fn images_are_requested_only_from_a_node_that_can_take_the_next_copy() {
 #[test]
 fn second_node_is_asked_for_spare_images_until_it_has_them() {
     let (mut harness, _) = serving();
+    harness.lead.spare_images = spare_images::SpareImages::default();
+    assert!(harness.lead.awaits_spare(&replica()));
     let mut round = |answer: Option<M>| {
         let mut out = Vec::new();
         if let Some(M::Extension(answer)) = answer {
@@ -281,4 +283,5 @@ fn second_node_is_asked_for_spare_images_until_it_has_them() {
     assert_eq!(round(None), (1, (N2, SpareState::Asked)));
     assert_eq!(round(Some(answer(1, Some("pulls")))), (1, (N2, SpareState::Lacks("pulls".to_owned()))));
     assert_eq!(round(Some(answer(1, None))), (0, (N2, SpareState::Held)));
+    assert!(!harness.lead.awaits_spare(&replica()));
 }

@@ -55,6 +55,8 @@ fn replica_leaves_an_unreachable_node_only_once_that_is_forgotten() {
         assert_eq!(site.start_next(), None);
         assert!(site.harness.notes.iter().any(|note| matches!(note, LeadNote::AwaitsNode(..))));
 
+        assert_eq!(site.harness.lead.lease_free_replicas_on(N1).len(), 1);
+        assert!(site.harness.lead.lease_free_replicas_on(N2).is_empty());
         forget_node(&mut site.harness, N1, false).unwrap();
         assert_eq!(site.start_next(), Some(N2));
     }
