@@ -163,6 +163,12 @@ fn waiting_change_unguards_a_fence_copy_unless_it_keeps_its_silence_limit() {
 
 #[test]
 #[ignore = "slow; `.ci/run` runs it for every change"]
+fn lease_free_copy_runs_twice_unless_its_end_is_proven() {
+    assert_manifests_need(Rule::LeaseFreeCopyIsNotWaitedOut, Invariant::Single, 603);
+}
+
+#[test]
+#[ignore = "slow; `.ci/run` runs it for every change"]
 fn bad_version_stays_unless_a_failed_rollout_goes_back() {
     assert_manifests_need(Rule::FailedRolloutGoesBack, Invariant::RolledBack, 19);
 }
