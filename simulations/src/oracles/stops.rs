@@ -98,6 +98,7 @@ fn check_order(
         || is_decided_by_home
         || is_abandoned
         || history.was_node_drained(host, copy)
+        || history.is_disowned_without_lease(copy)
         || causes.into_iter().any(|cause| history.has_cause(replica, token, cause))
         || history.lacks_home(scene, leader, replica)
         || scene.is_parked_copy(replica, token)
