@@ -215,7 +215,8 @@ impl NodePlan {
         let runtime = format!("{runtime:?}").to_lowercase();
         Ok(writeln!(
             session.stderr,
-            "node {name} of {cluster} is ready at {listen}, with the runtime {runtime}"
+            "node {name} of {cluster} is ready on port {}, with the runtime {runtime}",
+            listen.port()
         )?)
     }
 }

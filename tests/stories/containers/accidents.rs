@@ -1,5 +1,5 @@
 //! Sites behind NAT run nginx and PostgreSQL through combinations of accidents. Nobody repairs anything, and a client on
-//! the site's switch makes all requests. `CODECO_SEED` chooses other combinations.
+//! the site's switch makes all requests. `CODECO_TEST_SEED` chooses other combinations.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -282,7 +282,7 @@ fn site_recovers_from_all_accidents_at_once() {
 }
 
 fn suffer_seeded(count: usize) {
-    let seed = std::env::var("CODECO_SEED").map_or(86, |seed| seed.parse().unwrap());
+    let seed = std::env::var("CODECO_TEST_SEED").map_or(86, |seed| seed.parse().unwrap());
     let mut random = fastrand::Rng::with_seed(seed * 10 + count as u64);
     let mut site = Site::start(count);
     for _ in 0..ROUNDS {
