@@ -246,6 +246,8 @@ async fn member_of_a_later_version_connects_and_loses_only_its_unknown_stream() 
     send.write_all(&[1, 1, 0, 0, 0, 2, 0, 0, 0, 1, 10]).await.unwrap();
     // A life announcement (kind 10) whose body of 1 byte is the start time 7.
     send.write_all(&[10, 0, 0, 0, 1, 0, 0, 0, 7]).await.unwrap();
+    // Every release ends the stream after its announcements, of which the clock is optional.
+    send.finish().unwrap();
     let welcome = soon("the welcome", receive.read_to_end(100)).await.unwrap();
     // The hub's welcome (kind 2) chooses version 9, and its life announcement has the start time 5. Its clock (kind 13) follows.
     assert_eq!(
